@@ -1,6 +1,6 @@
-//! A pod's files on this desktop: its volumes' directories and contents, and its termination messages.
+//! A pod's files on this node: its volumes' directories and contents, and its termination messages.
 //!
-//! Blocking, so it is called from `spawn_blocking`. It must never know what the files mean.
+//! Blocking, so it is called from `spawn_blocking`. It must not interpret the files.
 
 pub mod layouts;
 pub mod nested;
@@ -60,7 +60,7 @@ fn at<'p>(what: &'static str, path: &'p Path) -> impl FnOnce(io::Error) -> FileE
     move |source| FileError { what, path: path.to_owned(), source }
 }
 
-/// Makes what a container's mounts need.
+/// Creates the sources of a container's mounts.
 pub fn prepare(volumes: &[Volume], message: &MessageFile, tokens: &dyn PodTokens) -> Result<(), FileError> {
     for volume in volumes {
         match &volume.source {
@@ -84,7 +84,7 @@ fn mode(path: &Path, mode: u32) -> Result<(), FileError> {
     fs::set_permissions(path, Permissions::from_mode(mode)).map_err(at("cannot set the mode of", path))
 }
 
-/// Only the daemon and the engine look in here.
+/// Only the daemon and the engine can enter it.
 fn private_dir(dir: &Path) -> Result<(), FileError> {
     let made = fs::DirBuilder::new().recursive(true).mode(0o711).create(dir);
     made.map_err(at("cannot make the directory", dir))
@@ -102,8 +102,8 @@ fn scratch(dir: &Path, group: Option<u32>) -> Result<(), FileError> {
 fn own(path: &Path, group: Option<u32>, with_mode: u32) -> Result<(), FileError> {
     let Some(group) = group else { return Ok(()) };
     match chown(path, None, Some(group)) {
-        // Only root may, and in a user namespace only to a mapped group. Everyone gets the group's access instead; the data
-        // directory keeps the node's users out.
+        // This needs root, and in a user namespace a mapped group. Give all users the group's access instead; the data directory
+        // keeps the node's users out.
         Err(error)
             if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput) =>
         {
@@ -147,7 +147,7 @@ fn host(path: &Path, kind: &str) -> Result<(), FileError> {
     }
 }
 
-/// Writes each file beside its place and renames it, so that a reader sees the old or the new one.
+/// Writes each file under a temporary name and renames it, so that readers see an atomic update.
 fn contents(dir: &Path, files: &[File], group: Option<u32>, tokens: &dyn PodTokens) -> Result<(), FileError> {
     private_dir(dir)?;
     mode(dir, 0o755)?;
@@ -169,14 +169,14 @@ fn contents(dir: &Path, files: &[File], group: Option<u32>, tokens: &dyn PodToke
         name.push(path.file_name().unwrap_or_default());
         name.push(".part");
         let part = path.with_file_name(name);
-        // Never readable by more than the end result, not even for a moment.
+        // The temporary file is never more permissive than the final one.
         let opened = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&part);
         let mut out = opened.map_err(at("cannot make the volume's file", &part))?;
         out.write_all(&content).map_err(at("cannot write the volume's file", &part))?;
         let group_read = if group.is_some() { 0o040 } else { 0 };
         mode(&part, file.mode)?;
         own(&part, group, file.mode | group_read)?;
-        // A container that does without the file had a directory made there: see `sub_path`.
+        // A container that started without the file had a directory created there: see `sub_path`.
         if path.is_dir() {
             fs::remove_dir_all(&path).map_err(at("cannot make room for the volume's file", &path))?;
         }
@@ -197,18 +197,17 @@ pub fn token_specs(volumes: &[Volume]) -> impl Iterator<Item = &TokenSpec> {
     })
 }
 
-/// Which of the files of a pod that runs are written anew.
+/// Which files of a running pod to rewrite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renew {
-    /// What ConfigMaps, Secrets and the pod itself say by now.
+    /// Those from ConfigMaps, Secrets and the downward API.
     Contents,
     /// The tokens as well, before they expire.
     All,
 }
 
-/// Brings the files of a pod that runs up to date: containers find them in place, except where they mounted one file alone,
-/// as in Kubernetes. A volume that cannot be is no reason to leave the others, among them the pod's tokens, as they are; the
-/// first error is told.
+/// Updates a running pod's files. As in Kubernetes, containers see the change unless they mounted a single file. A failing volume
+/// does not stop the others, which include the pod's tokens. Returns the first error.
 pub fn renew(volumes: &[Volume], which: Renew, tokens: &dyn PodTokens) -> Result<(), FileError> {
     let mut first = Ok(());
     for volume in volumes {
@@ -233,12 +232,11 @@ fn renew_one(
     remove_others(dir, &wanted)
 }
 
-/// What keeps those apart who write one pod's files.
+/// Serializes the writers of one pod's files.
 #[derive(Default)]
 pub struct Upkeep {
-    /// Held by whoever writes.
     writing: Mutex<()>,
-    /// What is to be written anew next; whoever waits to write takes it.
+    /// The pending update, which the next writer takes.
     due: Mutex<Option<(Vec<Volume>, Renew)>>,
 }
 
@@ -248,7 +246,7 @@ impl Upkeep {
         self.writing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes what is to be written anew, in place of what was noted before; `true` if nobody waits to do it yet.
+    /// Replaces the pending update; `true` if no writer is waiting for it yet.
     pub fn note(&self, volumes: Vec<Volume>, which: Renew) -> bool {
         let mut due = self.due.lock().unwrap_or_else(PoisonError::into_inner);
         let which = match *due {
@@ -258,7 +256,7 @@ impl Upkeep {
         due.replace((volumes, which)).is_none()
     }
 
-    /// Writes what was noted last.
+    /// Writes the pending update.
     pub fn renew(&self, tokens: &dyn PodTokens) -> Result<(), FileError> {
         let _writing = self.writing();
         let due = self.due.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -266,7 +264,7 @@ impl Upkeep {
     }
 }
 
-/// Removes the files that a volume does not have any more; a directory is left, which says nothing.
+/// Removes the files that a volume no longer has. Directories stay, since they hold no data.
 fn remove_others(dir: &Path, wanted: &HashSet<PathBuf>) -> Result<(), FileError> {
     for entry in fs::read_dir(dir).map_err(at("cannot look into the volume", dir))? {
         let entry = entry.map_err(at("cannot look into the volume", dir))?;
@@ -280,7 +278,7 @@ fn remove_others(dir: &Path, wanted: &HashSet<PathBuf>) -> Result<(), FileError>
     Ok(())
 }
 
-/// What a container left as its last words; empty if nothing.
+/// A container's termination message, or empty.
 pub fn message(file: &MessageFile) -> String {
     let mut text = Vec::new();
     if let Ok(file) = fs::File::open(&file.0) {
@@ -289,8 +287,8 @@ pub fn message(file: &MessageFile) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// Removes all that a pod had here. What is not there is no error. Where a container has mounted something in one of its volumes
-/// and left it so, nothing is removed: it would be emptied, whoever else has it.
+/// Removes all of a pod's files; missing ones are no error. If a container left a mount in one of its volumes, nothing is
+/// removed, since that would empty a file system that others may use.
 pub fn remove(dir: &Path) -> Result<(), FileError> {
     pins::detach_all(dir);
     if let Some(mounted) = mounted_below(dir).map_err(at("cannot tell what is mounted in", dir))? {
@@ -315,7 +313,7 @@ fn mounted_below(dir: &Path) -> io::Result<Option<PathBuf>> {
     Ok(points.map(unescaped).find(|point| point.starts_with(&dir)))
 }
 
-/// Blanks and backslashes stand there as three octal digits. (proc_pid_mountinfo(5))
+/// Spaces and backslashes are escaped as three octal digits. (proc_pid_mountinfo(5))
 fn unescaped(point: &[u8]) -> PathBuf {
     let mut path = Vec::with_capacity(point.len());
     let mut rest = point;

@@ -1,10 +1,9 @@
-//! What this desktop may run, judged by when the flock was last heard: the agent's half of
-//! [`gaggle_sched::controller::identity`].
+//! Fencing by the time of the last leader contact: the agent's half of [`gaggle_sched::controller::identity`].
 //!
-//! An identity (a pod of which at most one runs in the whole flock) goes on only for [`IDENTITY_HOLD`] after an acting
-//! leader was heard, on a clock that counts sleep; after that it is killed, and is started again only when the group has
-//! ordered something that was asked for later, so that the view shows whether it still belongs here. Any other pod goes
-//! on for ever, but a daemon that has just started waits for the group before it starts what an old view names.
+//! An at-most-once pod runs only for [`IDENTITY_HOLD`] after contact with a leader that has quorum, on a clock that counts
+//! suspend. Then it is killed, and restarts only after a write proposed later has been committed, so that the local replica shows
+//! whether it still belongs here. Other pods run indefinitely, but a daemon that has just started waits for the group before it
+//! starts pods from a stale replica.
 
 use gaggle_base::boottime::boottime_ms;
 use gaggle_sched::controller::identity::{IDENTITY_FREED_AFTER, IDENTITY_HOLD};
@@ -18,53 +17,53 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 const HOLD_MS: u64 = IDENTITY_HOLD.as_millis() as u64;
-/// A loop that stood still for this long (the desktop slept) cannot know whether what it hears now was said then.
+/// After a stall this long (a suspend), the loop cannot know whether a leader contact is fresh.
 const GAP_MS: u64 = (IDENTITY_FREED_AFTER.as_millis() - IDENTITY_HOLD.as_millis()) as u64;
-/// How long a daemon that has just started waits for the group before it starts pods by what its disk remembers: a
-/// group is found, or founded, in a third of that.
+/// How long a new daemon waits for the group before starting pods from its saved replica. Joining or bootstrapping a group takes
+/// a third of that.
 pub const START_PATIENCE: Duration = Duration::from_secs(20);
-/// The least time between two writes of the moment. An idle leader asks less often, so no write waits for a timer.
+/// Minimum interval between writes of the contact time. An idle leader polls less often, so no write waits for a timer.
 const NOTE_EVERY: Duration = Duration::from_millis(400);
-/// The file's only line has always this length, so that a full disk does not matter.
+/// Fixed length of the file's only line, so that updates succeed on a full disk.
 const LINE_BYTES: usize = 64;
 
-/// What may become of a pod's containers.
+/// What fencing permits for a pod's containers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum May {
-    /// Whatever the pod needs.
+    /// No restriction.
     Run,
-    /// What runs goes on; nothing is started until the group has been heard.
+    /// Running containers continue; none starts until the group has been reached.
     Keep,
-    /// It may run elsewhere by now: it is killed.
+    /// The pod may already run elsewhere, so it is killed.
     Stop,
 }
 
-/// When the flock was heard, and what rests on it.
+/// The last leader contact, and the fencing state derived from it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heard {
-    /// When an acting leader was last heard; 0: never.
+    /// Last contact with a leader that has quorum; 0 for never.
     pub at_ms: u64,
     /// When this daemon started.
     pub started_ms: u64,
-    /// The group has ordered something that was asked for after the last time when identities had to stop.
+    /// A write proposed after the last fencing has been committed.
     pub confirmed: bool,
-    /// It has since this daemon started.
+    /// A confirmation has arrived since this daemon started.
     pub ever: bool,
 }
 
 impl Heard {
-    /// Whether identities must not run now.
+    /// Whether at-most-once pods must be fenced now.
     pub fn is_over(&self, now_ms: u64) -> bool {
         is_over(self.at_ms, now_ms)
     }
 
-    /// The group has ordered something that was asked for at `asked_ms`, and the view shows it.
+    /// Records that a write proposed at `asked_ms` is committed and visible in the local replica.
     pub fn confirm(&mut self, asked_ms: u64, now_ms: u64) {
         self.ever = true;
         self.confirmed |= !is_over(asked_ms.min(self.at_ms), now_ms);
     }
 
-    /// Whether the group should be asked now: something waits for its answer.
+    /// Whether a pod is waiting for a confirmation from the group.
     pub fn wants_confirmation(&self, identities: bool, now_ms: u64) -> bool {
         !self.ever || (identities && !self.confirmed && !self.is_over(now_ms))
     }
@@ -82,12 +81,12 @@ impl Heard {
     }
 }
 
-/// [`Heard`], as the daemon's tasks share it. Cheap to clone.
+/// [`Heard`], shared between the daemon's tasks. Cheap to clone.
 #[derive(Clone)]
 pub struct Hold {
-    /// The moment ([`boottime_ms`]) at which an acting leader was last heard; 0: never.
+    /// Last contact ([`boottime_ms`]) with a leader that has quorum; 0 for never.
     heard: watch::Receiver<u64>,
-    /// What the daemon before this one noted.
+    /// The contact time that the previous daemon saved.
     inherited_ms: u64,
     started_ms: u64,
     confirmed: Arc<AtomicBool>,
@@ -109,17 +108,17 @@ impl Hold {
         }
     }
 
-    /// Whether identities must not run now.
+    /// Whether at-most-once pods must be fenced now.
     pub fn is_over(&self) -> bool {
         self.now().is_over(boottime_ms())
     }
 
-    /// Forgets the confirmation: what identities need is a new one.
+    /// Discards the confirmation, so that at-most-once pods need a new one.
     pub fn lapse(&self) {
         self.confirmed.store(false, Ordering::SeqCst);
     }
 
-    /// The group has ordered something that was asked for at `asked_ms`, and the view shows it.
+    /// Records that a write proposed at `asked_ms` is committed and visible in the local replica.
     pub fn confirm(&self, asked_ms: u64) {
         let mut heard = self.now();
         heard.confirm(asked_ms, boottime_ms());
@@ -133,7 +132,7 @@ impl Hold {
         self.now().ever
     }
 
-    /// Whether the group should be asked now: something waits for its answer.
+    /// Whether a pod is waiting for a confirmation from the group.
     pub fn wants_confirmation(&self, identities: bool) -> bool {
         self.now().wants_confirmation(identities, boottime_ms())
     }
@@ -147,12 +146,12 @@ fn is_over(heard_ms: u64, now_ms: u64) -> bool {
     now_ms.saturating_sub(heard_ms) >= HOLD_MS
 }
 
-/// Whether a loop that looks several times a second stood still for so long that nothing it hears counts.
+/// Whether a loop that ticks several times a second stalled for too long to trust a leader contact.
 pub fn slept(last_ms: u64, now_ms: u64) -> bool {
     now_ms.saturating_sub(last_ms) >= GAP_MS
 }
 
-/// The machine's current life: what was noted in another one says nothing about this one's clock.
+/// Identifies the current boot. Times saved in another boot are meaningless on this one's clock.
 fn boot_id() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
@@ -168,17 +167,17 @@ fn moment(line: &str, boot: &str) -> Option<u64> {
     (of == boot && !boot.is_empty()).then(|| at.trim().parse().ok()).flatten()
 }
 
-/// What was noted in this life of the machine; 0 if nothing was.
+/// The contact time saved during this boot, or 0.
 pub fn noted(file: &Path) -> u64 {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     moment(&text, &boot_id()).unwrap_or(0)
 }
 
-/// Writes down when the flock was heard, for the daemon after this one, until nobody tells any more. It need not be
-/// on the disk: it means nothing after a crash of the machine.
+/// Saves each leader contact for the next daemon, until the channel closes. No fsync is needed: the value is meaningless after a
+/// reboot.
 pub async fn note_forever(file: PathBuf, mut heard: watch::Receiver<u64>) {
     let boot = boot_id();
-    let mut told = false;
+    let mut warned = false;
     let mut earliest = Instant::now();
     while heard.changed().await.is_ok() {
         if Instant::now() < earliest {
@@ -188,8 +187,8 @@ pub async fn note_forever(file: PathBuf, mut heard: watch::Receiver<u64>) {
         let text = line(&boot, *heard.borrow_and_update());
         let path = file.clone();
         let written = tokio::task::spawn_blocking(move || write_in_place(&path, &text)).await;
-        if let (Ok(Err(error)), false) = (written, told) {
-            told = true;
+        if let (Ok(Err(error)), false) = (written, warned) {
+            warned = true;
             tracing::warn!(%error, file = %file.display(),
                 "failed to save the time of the last leader contact: at-most-once pods will stop if this \
                  daemon restarts");

@@ -1,4 +1,4 @@
-//! The identities that run on this desktop's engine, for whoever must end them without an agent.
+//! Listing and killing this node's at-most-once containers without an agent.
 
 use super::engine::{Docker, Engine, EngineError};
 use super::identity::{Owner, Role, SINGLE, pod_and_role};
@@ -6,14 +6,14 @@ use futures::StreamExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the engine may take to say what runs.
+/// Timeout for listing containers.
 const LIST_WITHIN: Duration = Duration::from_secs(15);
-/// How long it may take to kill one container, before that is asked for again.
+/// Timeout for killing one container, after which the kill is retried.
 const KILL_WITHIN: Duration = Duration::from_secs(10);
 /// Containers killed at once.
 const AT_ONCE: usize = 16;
 
-/// A container of an identity.
+/// A container of an at-most-once pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunningIdentity {
     id: String,
@@ -21,20 +21,20 @@ pub struct RunningIdentity {
     pub pod: String,
 }
 
-/// A look at the engine.
+/// A connection to the engine, for fencing.
 pub struct Identities {
     engine: Arc<dyn Engine>,
     owner: Owner,
 }
 
 impl Identities {
-    /// Of this node of this cluster.
+    /// Covers only the containers of this node and cluster.
     pub async fn connect(docker_host: &str, cluster: String, node: String) -> Result<Self, EngineError> {
         let engine = Arc::new(Docker::connect(Some(docker_host)).await?);
         Ok(Self { engine, owner: Owner { cluster, node } })
     }
 
-    /// Their containers that run; what holds a pod's namespaces does nothing and is left alone.
+    /// The running at-most-once containers. Sandboxes run no workload and are skipped.
     pub async fn running(&self) -> Result<Vec<RunningIdentity>, EngineError> {
         let mut labels = self.owner.labels().to_vec();
         labels.push((SINGLE.to_owned(), "true".to_owned()));
@@ -49,7 +49,7 @@ impl Identities {
         Ok(identities.collect())
     }
 
-    /// Kills these, and says which could not be killed and why. What came of it the next look shows.
+    /// Kills the containers and returns the errors. The next listing shows the result.
     pub async fn kill(&self, running: &[RunningIdentity]) -> Vec<String> {
         let kills = running.iter().map(async |container| {
             let stop = self.engine.stop(&container.id, Duration::ZERO);

@@ -1,7 +1,7 @@
-//! Which containers are ours, and what each one is: labels and names, written and read back.
+//! The labels and names that identify the agent's containers.
 //!
-//! Everything needed to find a pod's containers again after a restart of the daemon is in the labels. A
-//! container without this cluster's and this desktop's label is nobody of ours and is never touched.
+//! The labels suffice to find a pod's containers after a daemon restart. The agent never touches a container without this
+//! cluster's and this node's labels.
 
 use super::engine::{Found, RunState};
 use gaggle_sched::controller::identity::is_single;
@@ -22,15 +22,15 @@ pub const MESSAGE_POLICY: &str = "gaggle.dev/message-policy";
 pub const VOLUMES: &str = "gaggle.dev/volumes";
 /// On sandboxes for the pod network: the names of their address in `/etc/hosts`.
 pub const HOST_NAMES: &str = "gaggle.dev/host-names";
-/// On containers of a pod of which at most one runs in the whole flock.
+/// On containers of at-most-once pods.
 pub const SINGLE: &str = "gaggle.dev/single";
-/// On pods it is the annotation that a binding writes: which group's which term bound it.
+/// The fencing token. On pods it is an annotation, written by the binding.
 pub const ATTEMPT: &str = "gaggle.dev/attempt";
 
-/// The role of the container that holds a pod's namespaces, as container name.
+/// The sandbox's role, in place of a container name.
 const SANDBOX: &str = "POD";
 
-/// Which binding of a pod is obeyed: the group's epoch, then the leader's term, written `epoch.term`.
+/// The fencing token of a pod's binding: the group's epoch, then the leader's term, written `epoch.term`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Attempt {
     pub epoch: u64,
@@ -52,7 +52,7 @@ impl FromStr for Attempt {
     }
 }
 
-/// The attempt in a pod's annotation; a pod without one (made by hand for this node) is the oldest.
+/// The token in a pod's annotation. A pod without one (assigned to this node directly) counts as the oldest.
 pub fn attempt_of(pod: &Pod) -> Attempt {
     let annotation = pod.metadata.annotations.as_ref().and_then(|annotations| annotations.get(ATTEMPT));
     annotation.and_then(|text| text.parse().ok()).unwrap_or_default()
@@ -76,7 +76,7 @@ impl PodId {
     }
 }
 
-/// What a container is to its pod.
+/// A container's role in its pod.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// Holds the network and IPC namespaces.
@@ -106,18 +106,18 @@ pub struct Observed {
     /// 0 for the first of its role in the pod, then 1 more each.
     pub restart_count: u32,
     pub attempt: Attempt,
-    /// Of the container that it was made from; empty for a sandbox.
+    /// Of the container's spec; empty for a sandbox.
     pub spec_hash: String,
     pub image_id: String,
-    /// Memory volumes that go with a sandbox.
+    /// Memory volumes that are removed with a sandbox.
     pub volumes: Vec<String>,
     /// Whether the last lines of its log stand in for a missing termination message.
     pub logs_as_message: bool,
-    /// Of a pod of which at most one runs in the whole flock.
+    /// Belongs to an at-most-once pod.
     pub single: bool,
     pub state: RunState,
     pub ips: Vec<String>,
-    /// What it left as termination message.
+    /// The termination message.
     pub message: String,
 }
 
@@ -127,7 +127,7 @@ impl Observed {
     }
 }
 
-/// Whose containers are ours.
+/// The cluster and node whose containers the agent manages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
     pub cluster: String,
@@ -146,7 +146,7 @@ impl Owner {
             return None;
         }
         let (pod, role) = pod_and_role(&found.labels)?;
-        // The label may be the image's, and name the volumes of the machine's owner.
+        // The label may come from the image, and name volumes of the machine's owner.
         let own = format!("gaggle_{}_", pod.uid);
         let volumes = label(VOLUMES).unwrap_or_default();
         Some(Observed {
@@ -184,7 +184,7 @@ impl Owner {
     }
 }
 
-/// Of which pod a container with these labels is, and what it is there.
+/// The pod and role of a container with these labels.
 pub fn pod_and_role(labels: &BTreeMap<String, String>) -> Option<(PodId, Role)> {
     let label = |name: &str| labels.get(name).cloned();
     let pod = PodId { namespace: label(POD_NAMESPACE)?, name: label(POD_NAME)?, uid: label(POD_UID)? };
@@ -199,8 +199,8 @@ pub fn container_name(pod: &PodId, role: &Role, restart_count: u32) -> String {
     format!("gaggle_{}_{}_{}_{uid}_{restart_count}", role.as_str(), pod.name, pod.namespace)
 }
 
-/// A digest of what a running container can differ in from its pod: of a pod's containers only the image may
-/// be changed, and defaults that a newer version fills in must not restart anything.
+/// A digest of a container's mutable fields. Only the image may change, and defaults that a newer version fills in must not cause
+/// a restart.
 pub fn spec_hash(container: &Container) -> String {
     use sha2::{Digest, Sha256};
     let image = container.image.as_deref().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Which running container a conversation means, and where a pod's ports are.
+//! Target resolution for exec, attach and connections to a pod's ports.
 
 use super::engine::{EndOfInput, EngineError, RunState};
 use super::identity::{Observed, PodId, Role};
@@ -8,19 +8,19 @@ use k8s_openapi::api::core::v1::Pod;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, UdpSocket};
 
-/// A container on the engine that can be talked with.
+/// A running container that accepts exec and attach.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Running {
     pub id: String,
-    /// Whether its own process has a terminal.
+    /// Whether its main process has a TTY.
     pub tty: bool,
-    /// What becomes of its own process' input when a client has no more.
+    /// What happens to its main process's stdin when a client's input ends.
     pub end: EndOfInput,
-    /// Whether its own process was made to be talked with.
+    /// Whether its main process accepts input.
     pub listens: bool,
 }
 
-/// Finds the container, or says in Kubernetes' words why nobody can talk with it.
+/// Finds the running container. Errors use Kubernetes' wording.
 pub fn running(
     wanted: Option<&Pod>,
     pod: &PodId,
@@ -35,7 +35,7 @@ pub fn running(
         .max_by_key(|observed| observed.restart_count);
     match newest.map(|observed| (&observed.id, &observed.state)) {
         Some((id, RunState::Running { .. })) => {
-            // One that only waits for its end is nobody's to talk with, and nothing says whether it has a terminal.
+            // A container without a spec only awaits removal, and its TTY setting is unknown.
             let spec = wanted.and_then(|pod| find_container(pod.spec.as_ref()?, name)).ok_or_else(missing)?;
             let once = spec.stdin_once == Some(true);
             Ok(Running {
@@ -53,16 +53,15 @@ pub fn running(
     }
 }
 
-/// Where the pod's ports are reached from this desktop.
+/// Where the pod's ports are reached from this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     pub host: String,
-    /// The container on whose loopback to look where nobody answers; `None` where who asks is not let in there, or it is the
-    /// desktop's.
+    /// The container whose loopback is tried if the address refuses. `None` if the caller may not use it, or it is the node's.
     pub sandbox: Option<String>,
 }
 
-/// Finds the pod's address, or says why it has none. `own`: an address of this desktop that is not its loopback.
+/// Finds the pod's address. `own` is a non-loopback address of this node.
 pub fn address(
     wanted: Option<&Pod>,
     pod: &PodId,
@@ -89,14 +88,14 @@ pub fn address(
     })
 }
 
-/// The first of these addresses that is this desktop's now: those of its Node may be of another network, and another machine's.
-/// A desktop without a network has only its loopback to tell, on which servers listen that are nobody else's business.
+/// The first of these addresses that this node has now: its Node's may be stale, and belong to another machine. A node without a
+/// network reports only its loopback, whose servers must stay private.
 pub fn own_address(known: &[String], bridge: Option<IpAddr>) -> Option<IpAddr> {
     let known = known.iter().filter_map(|address| address.parse::<IpAddr>().ok());
     known.chain(bridge).find(|address| !address.is_loopback() && UdpSocket::bind((*address, 0)).is_ok())
 }
 
-/// What the engine said, as the API passes it on.
+/// Converts an engine error for the API.
 pub fn refusal(error: EngineError) -> StreamError {
     match error {
         EngineError::NotFound(why) => StreamError::NotFound(why),

@@ -1,9 +1,8 @@
-//! Pods on this desktop: what is bound to this node becomes containers on its Docker engine, and what becomes of
-//! them is reported.
+//! The node agent: runs the pods bound to this node as Docker containers, and reports their status.
 //!
-//! `planner` decides (pure), `spec` describes containers (pure), `shell` is the one loop that owns all state,
-//! `engine` is the border to Docker. The agent talks to the group through `Propose` and the view alone: it must
-//! never know controllers, the scheduler, or how a message reaches another desktop.
+//! `planner` decides (pure), `spec` describes containers (pure), `shell` is the loop that owns all state, and `engine` is the
+//! interface to Docker. The agent reaches the cluster only through `Propose` and the local replica. It must not depend on
+//! controllers, the scheduler or the transport.
 
 pub mod engine;
 mod environments;
@@ -60,13 +59,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// In the agent's directory: when an acting leader was last heard.
+/// The file in the agent's directory that holds the time of the last leader contact.
 #[must_use]
 pub fn heard_file(agent_dir: &Path) -> PathBuf {
     agent_dir.join("heard")
 }
 
-/// Events about pods that wait to be stored; more are dropped, since they only tell what statuses also show.
+/// Capacity of the queue of pod Events. Overflow is dropped, since statuses carry the same information.
 const NOTES_WAITING: usize = 1024;
 
 /// How long a pod may take to accept a connection to one of its ports.
@@ -74,7 +73,7 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub struct AgentConfig {
-    /// This desktop's name: pods with it as `spec.nodeName` are run.
+    /// Pods with this `spec.nodeName` are run.
     pub node: String,
     /// Marks containers as this cluster's, so that two clusters on one engine do not touch each other's.
     pub cluster: String,
@@ -86,7 +85,7 @@ pub struct AgentConfig {
     pub dns: Vec<String>,
     /// Search domains that go with `dns`, as `svc.cluster.local` first.
     pub dns_search: Vec<String>,
-    /// The API of this desktop, for pods; `None`: they are told of none.
+    /// This node's API endpoint for pods; with `None` they get none.
     pub api: Option<ApiPlace>,
     /// Whether it is one user's own cluster, as for `gaggle map --local`. Pods then use the engine's tags directly.
     pub is_personal: bool,
@@ -101,7 +100,7 @@ pub struct AgentConfig {
 /// The [problem](EngineState::problem) until the engine has been tried.
 const LOOKING: &str = "looking for Docker";
 
-/// What is known of this desktop's engine.
+/// The state of this node's engine.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EngineState {
     pub version: String,
@@ -109,13 +108,13 @@ pub struct EngineState {
     pub problem: Option<String>,
     pub cpus: u32,
     pub memory_bytes: u64,
-    /// Of the file system that its containers write to; `None`: it cannot be told.
+    /// Size of the file system that its containers write to, if known.
     pub storage_bytes: Option<u64>,
     pub os: String,
     pub kernel: String,
     /// As `uname -m` spells it.
     pub arch: String,
-    /// This desktop as its containers reach it.
+    /// This node's address as seen from its containers.
     pub gateway: Option<IpAddr>,
 }
 
@@ -173,7 +172,7 @@ pub struct Dependencies {
     pub network: Option<Arc<dyn PodNetwork>>,
 }
 
-/// The handle on the agent; its loop runs until `stop`.
+/// A handle to the agent, whose loop runs until `stop`.
 #[derive(Clone)]
 pub struct Agent {
     confinement: Confinement,
@@ -336,17 +335,17 @@ impl Agent {
         self.has_installers
     }
 
-    /// The names of the images on this desktop, sorted.
+    /// The names of the images on this node, sorted.
     pub fn images(&self) -> watch::Receiver<Vec<String>> {
         self.images.clone()
     }
 
-    /// How many pods are bound to this desktop or have containers on it.
+    /// How many pods are bound to this node or have containers on it.
     pub fn pods(&self) -> watch::Receiver<usize> {
         self.pods.clone()
     }
 
-    /// Events about pods, for whoever stores them. `None` if they were taken already.
+    /// The receiver of pod Events. `None` if it was already taken.
     pub fn take_notes(&self) -> Option<mpsc::Receiver<Note>> {
         self.notes.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -357,7 +356,7 @@ impl Agent {
         self.engine.borrow().clone().ok_or_else(problem)
     }
 
-    /// A `docker save` archive of an image on this desktop. A name that is not here makes the stream fail.
+    /// A `docker save` archive of an image on this node. The stream fails if the image is missing.
     pub fn export_image(&self, name: &str) -> ByteStream {
         match self.engine_now() {
             Ok(engine) => engine.export(name),
@@ -365,7 +364,7 @@ impl Agent {
         }
     }
 
-    /// A container's log, or in Kubernetes' words why there is none.
+    /// A container's log. Errors use Kubernetes' wording.
     pub async fn logs(&self, pod: &PodRef, options: &LogOptions) -> Result<ByteStream, StreamError> {
         let (answer, answered) = oneshot::channel();
         let question = Question::Log { pod: pod.clone(), options: options.clone(), answer };
@@ -373,7 +372,7 @@ impl Agent {
         logs::open(&self.engine_now()?, &target, options, Timestamp::now())
     }
 
-    /// A conversation with a process in a container, or in Kubernetes' words why there is none.
+    /// An interactive session with a process in a container. Errors use Kubernetes' wording.
     pub async fn process(&self, pod: &PodRef, options: &ProcessOptions) -> Result<Process, StreamError> {
         let (pod, container) = (pod.clone(), options.container.clone());
         let begun = match &options.command {
@@ -392,14 +391,14 @@ impl Agent {
         begun.map_err(interactive::refusal)
     }
 
-    /// A connection to a port of a pod on this desktop.
+    /// A connection to a port of a pod on this node.
     pub async fn port(&self, pod: &PodRef, port: u16, reach: Reach) -> Result<TcpStream, StreamError> {
         let (answer, answered) = oneshot::channel();
         let Address { host, sandbox } =
             self.ask(Question::Address { pod: pod.clone(), reach, answer }, answered).await?;
         let connected = async {
             match (TcpStream::connect((host.as_str(), port)).await, sandbox) {
-                // Many a server listens on the pod's loopback alone, where `kubectl port-forward` looks for it.
+                // Many servers listen only on the pod's loopback, which `kubectl port-forward` is expected to reach.
                 (Err(error), Some(id)) if error.kind() == io::ErrorKind::ConnectionRefused => {
                     let inside = self.engine_now()?.connect_inside(&id, port).await;
                     inside.map_err(|inside| format!("{error}; on its loopback: {inside}"))
@@ -416,12 +415,12 @@ impl Agent {
                 "failed to connect to {host}:{port} inside the pod: no answer within {within} s"
             )))
         })?;
-        // What is typed must not wait for more of it; failing to ask for that is harmless.
+        // Interactive input must not be delayed. A failure here is harmless.
         let _ = stream.set_nodelay(true);
         Ok(stream)
     }
 
-    /// What this desktop and its containers take now.
+    /// The current resource usage of this node and its containers.
     pub async fn usage(&self) -> Result<Measured, StreamError> {
         let engine = self.engine_now()?;
         let measured = self.meter.measure(engine.as_ref(), &self.owner).await;
@@ -457,8 +456,8 @@ impl Agent {
         answered.await.map_err(|_| stopped())?
     }
 
-    /// Tells the agent its peer id, so that it runs no pods while its Node belongs to another peer with the
-    /// same name. The first call counts.
+    /// Sets the agent's peer id, so that it runs no pods while its Node belongs to another peer with the same name. Only the
+    /// first call has an effect.
     pub fn identify(&self, peer: String) {
         self.peer.get_or_init(|| peer);
     }
@@ -468,13 +467,13 @@ impl Agent {
         self.loopback.send_replace(loopback);
     }
 
-    /// The cluster goes on without this desktop: every pod here is cleared away, also what was kept for its logs.
-    /// [`Agent::pods`] tells when that is done.
+    /// Removes every pod when this node leaves the cluster, including containers kept for their logs. [`Agent::pods`] shows the
+    /// progress.
     pub fn clear(&self) {
         self.left.cancel();
     }
 
-    /// Ends the agent and leaves the containers running: the next one finds them again.
+    /// Stops the agent and leaves the containers running for the next one.
     pub async fn stop(&self) {
         self.stop.cancel();
         let task = self.task.lock().unwrap_or_else(PoisonError::into_inner).take();

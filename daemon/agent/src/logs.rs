@@ -1,4 +1,4 @@
-//! Which container a log request means, and its log as Kubernetes gives it out.
+//! Target resolution for log requests, and logs in Kubernetes' format.
 
 use super::engine::{Engine, LogQuery, RunState};
 use super::identity::{Observed, PodId, Role};
@@ -11,13 +11,13 @@ use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The container on the engine whose log is meant.
+/// The container whose log is requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogTarget {
     pub id: String,
 }
 
-/// Finds it, or says in Kubernetes' words why there is none.
+/// Finds the container. Errors use Kubernetes' wording.
 pub fn target(
     wanted: Option<&Pod>,
     pod: &PodId,
@@ -43,7 +43,7 @@ pub fn target(
     found.sort_by_key(|observed| observed.restart_count);
     let newest = found.pop();
     if options.previous {
-        // While a restart waits, the newest is the one that ended before it.
+        // During a restart's back-off, the newest container is the one that exited.
         let waits = waiting(status, &name).is_some();
         let previous = if waits { newest } else { found.pop() };
         return previous.map(|observed| LogTarget { id: observed.id.clone() }).ok_or_else(|| {
@@ -116,7 +116,7 @@ pub fn open(
             *left -= bytes.len() as u64;
             bytes
         });
-        // An empty part says that the limit is reached.
+        // An empty chunk signals that the limit is reached.
         let over = part.as_ref().is_ok_and(Vec::is_empty);
         futures::future::ready((!over).then_some(part))
     });

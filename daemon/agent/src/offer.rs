@@ -1,9 +1,8 @@
-//! Pods of a group that yielded: what runs here is offered to the group that this desktop follows now, so that it goes
-//! on where it matches what that group wants, instead of being replaced. Pure.
+//! Handover of running pods after a merge. They are offered to the surviving group, and continue without a restart if they match
+//! its desired state. Pure.
 //!
-//! An offer is the Pod object itself, under its old uid, put where the new group has none of that name; from then on
-//! its controller counts it, and deletes what is too much as gently as ever. An identity is never offered: the group
-//! that goes on may run it already.
+//! An offer creates the Pod under its old uid, if the new group has none of that name. Its controller then counts it, and deletes
+//! any surplus gracefully. An at-most-once pod is never offered: the surviving group may already run it.
 
 use super::identity::Owner;
 use gaggle_sched::controller::identity::is_single;
@@ -16,29 +15,29 @@ use std::time::Duration;
 
 /// How long an owner may take to appear in the new group: documents merge within a few seconds of a connection.
 pub const OWNER_APPEARS_WITHIN: Duration = Duration::from_secs(20);
-/// What a ReplicaSet's pods carry of their template.
+/// The label that identifies the template of a ReplicaSet's pod.
 const TEMPLATE_HASH: &str = "pod-template-hash";
 
 /// What becomes of a pod that the new group does not know.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Offer {
-    /// It is proposed as it is.
+    /// Propose this write.
     Make(Box<Write>),
-    /// Nobody there wants it yet; somebody may soon.
+    /// The new group has no owner for it yet, but may soon.
     Wait,
-    /// It ends.
+    /// The pod is terminated.
     Never,
 }
 
-/// What to do with a pod that ran here for another group; `last` is its object as that group had it, `status` what is known of
-/// it here, which its group may not have been there to be told.
+/// Decides on a pod that ran here for another group. `last` is its object in that group, and `status` its local status, which
+/// that group may never have received.
 pub fn offer(store: &Store, last: &Object, status: Option<&PodStatus>, owner: &Owner) -> Offer {
     let Some(pod) = last.typed::<Pod>() else { return Offer::Never };
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     if is_single(&pod) || last.is_terminating() || phase.is_some_and(is_final_phase) {
         return Offer::Never;
     }
-    // Whoever gives this desktop no place does not take its pods.
+    // A group without this Node does not take its pods.
     if store.get(&Key::of::<Node>("", owner.node.clone())).is_none_or(|node| node.is_terminating()) {
         return Offer::Wait;
     }
@@ -61,14 +60,14 @@ pub fn offer(store: &Store, last: &Object, status: Option<&PodStatus>, owner: &O
                 value["metadata"]["annotations"][DELETION_COST] = json!(cost(ready));
             }
         }
-        // What a Job has counted, and who else may own a pod, only their own group knows.
+        // Only the old group knows what a Job has counted, or the state of other owners.
         _ => return Offer::Never,
     }
     let expect = match store.get(&key) {
-        // It was known there, and deleted.
+        // The new group had the pod and deleted it.
         None if store.adopted(&key).is_some() => return Offer::Never,
         None => Expect::Absent,
-        // Its document came first: nobody has bound it yet, so it is bound to where it runs.
+        // Its document arrived first and is still unbound, so bind it to the node where it runs.
         Some(same) if same.uid() == last.uid() && !is_bound(same) && !same.is_terminating() => {
             Expect::Revision(same.revision())
         }
@@ -77,14 +76,14 @@ pub fn offer(store: &Store, last: &Object, status: Option<&PodStatus>, owner: &O
     Offer::Make(Box::new(Write::Put { key, value, expect, intent: None }))
 }
 
-/// What deleting an offered pod costs, beside the replicas that the new group has made already: those go, however many of
-/// these a desktop runs. But two groups hear of each other's objects before one yields, and what it made of them in its last
-/// moments ran nowhere yet: that goes before pods that the other group runs since long.
+/// The deletion cost of an offered pod. Replicas that the new group has already created are deleted first, however many offered
+/// pods a node runs. But groups exchange objects before they merge, and pods that the old group created from those at the last
+/// moment have not run yet: they are deleted before the surviving group's long-running pods.
 fn cost(ready: bool) -> &'static str {
     if ready { "1" } else { "-1" }
 }
 
-/// Whether a ReplicaSet of the new group makes just such pods, and any at all.
+/// Whether a ReplicaSet of the new group has this pod's template and wants any replicas.
 fn wants(set: &Object, pod: &Object) -> bool {
     let replicas = set.value().pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
     let selector = set.value().pointer("/spec/selector/matchLabels").and_then(Value::as_object);

@@ -17,8 +17,8 @@ const NOT_FROZEN: &str =
     "The node was about to suspend, and the pod could not be frozen: it was waiting for a volume";
 
 impl Agent {
-    /// Stops all pods gracefully, and starts nothing any more. The next agent restarts services, and fails
-    /// interrupted work as disrupted. If pods were running, it waits up to a minute for an unreachable engine.
+    /// Stops all pods gracefully, and starts no more. The next agent restarts services, and fails interrupted work as disrupted.
+    /// If pods were running, it waits up to a minute for an unreachable engine.
     pub async fn halt(&self) {
         let mut last_reachable = Instant::now();
         loop {

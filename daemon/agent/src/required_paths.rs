@@ -38,7 +38,7 @@ impl Watched {
     }
 }
 
-/// Publishes while the view is `current`.
+/// Publishes while the local replica is `current`.
 pub async fn answer_forever(
     node: String,
     view: View,

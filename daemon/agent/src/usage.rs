@@ -1,4 +1,4 @@
-//! What this desktop and its containers take: counters that are read when somebody asks, and what became of them since.
+//! Resource usage of this node and its containers, from counters that are read on request.
 
 use super::engine::{Counters, Engine, EngineError};
 use super::identity::{Owner, Role, pod_and_role};
@@ -10,11 +10,11 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// What was measured is told again for this long, so that a crowd that watches costs no more than one.
+/// A measurement is cached for this long, so that many clients cost no more than one.
 const FRESH: Duration = Duration::from_secs(5);
-/// Over which time processors are measured when nobody has asked lately.
+/// The window for measuring CPU usage when there is no recent sample.
 const WINDOW: Duration = Duration::from_secs(1);
-/// Counters that are older say nothing about now.
+/// Older samples are too stale to use.
 const LATELY: Duration = Duration::from_secs(60);
 /// Containers whose counters are read at once.
 const AT_ONCE: usize = 8;
@@ -84,8 +84,7 @@ async fn sample(engine: &dyn Engine, owner: &Owner) -> Result<Sample, EngineErro
     Ok(Sample { taken: Instant::now(), at: Timestamp::now(), node: of_desktop().await, containers })
 }
 
-/// What was taken from one moment to the next. A container that began meanwhile is measured from its beginning, as its
-/// counter is 0 there.
+/// The usage between two samples. A container that started in between is measured from its start, where its counter is 0.
 fn between(before: &Sample, now: &Sample) -> Measured {
     let window = now.taken.saturating_duration_since(before.taken).max(Duration::from_millis(1));
     let usage = |before: u64, now: &Counters| Usage {
@@ -104,13 +103,13 @@ fn between(before: &Sample, now: &Sample) -> Measured {
     }
 }
 
-/// Processor time in nanoseconds over a window, in billionths of a processor.
+/// Converts CPU nanoseconds over a window to nanocores.
 fn rate(nanos: u64, window: Duration) -> u64 {
     let rate = u128::from(nanos) * 1_000_000_000 / window.as_nanos().max(1);
     u64::try_from(rate).unwrap_or(u64::MAX)
 }
 
-/// The whole desktop, as the kernel counts; zeros where it does not say.
+/// The kernel's counters for the whole node; zero where unavailable.
 async fn of_desktop() -> Counters {
     let read = async |path: &str| tokio::fs::read_to_string(path).await.unwrap_or_default();
     Counters {
@@ -119,8 +118,8 @@ async fn of_desktop() -> Counters {
     }
 }
 
-/// Of `/proc/stat`: what all processors spent on anything but idling and waiting for disks, see proc_stat(5). Its unit is a
-/// hundredth of a second on every Linux that Docker runs on.
+/// The time of all CPUs except idle and iowait, from `/proc/stat` (proc_stat(5)). Its unit is 1/100 s on every Linux that Docker
+/// runs on.
 fn busy_nanos(stat: &str) -> u64 {
     let first = stat.lines().find_map(|line| line.strip_prefix("cpu ")).unwrap_or_default();
     let fields: Vec<u64> = first.split_whitespace().map(|field| field.parse().unwrap_or_default()).collect();
@@ -129,7 +128,7 @@ fn busy_nanos(stat: &str) -> u64 {
     busy.saturating_mul(10_000_000)
 }
 
-/// Of `/proc/meminfo`: what cannot be given to somebody else at once, see proc_meminfo(5).
+/// The memory that is not available, from `/proc/meminfo` (proc_meminfo(5)).
 fn used_bytes(meminfo: &str) -> u64 {
     let (available, total) = memory(meminfo);
     total.saturating_sub(available)
@@ -182,7 +181,7 @@ mod tests {
         let main = Role::Container("main".into());
         let id = started(&engine, &owner, "web", &main).await;
         started(&engine, &owner, "web", &Role::Sandbox).await;
-        // Half a processor.
+        // Half a CPU.
         engine.takes(&id, 500_000_000, 5 << 20);
         let meter = Meter::default();
         let measured = meter.measure(&engine, &owner).await.unwrap();
@@ -193,7 +192,7 @@ mod tests {
         let asked = Instant::now();
         assert_eq!(meter.measure(&engine, &owner).await.unwrap(), measured);
         assert_eq!(asked.elapsed(), Duration::ZERO);
-        // Later the window is the time since somebody asked.
+        // Later the window is the time since the last request.
         tokio::time::advance(Duration::from_secs(20)).await;
         let later = meter.measure(&engine, &owner).await.unwrap();
         assert_eq!(later.window_ms, 20_000);

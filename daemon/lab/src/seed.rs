@@ -1,4 +1,4 @@
-//! Numbers from a seed: the same seed makes the same choices on every machine and in every version.
+//! Seeded random numbers: the same seed makes the same choices on every machine and in every version.
 
 use std::time::Duration;
 
@@ -7,13 +7,13 @@ use std::time::Duration;
 pub struct Seed(u64);
 
 impl Seed {
-    /// Choices that this number alone decides.
+    /// A generator that depends only on this number.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// A source of its own for a part of the run, so that parts do not disturb each other's choices.
+    /// A separate generator for a part of the run, so that parts do not disturb each other's choices.
     #[must_use]
     pub fn part(&self, name: &str, number: usize) -> Self {
         let mut part = Self(self.0 ^ number as u64);
@@ -34,11 +34,11 @@ impl Seed {
 
     /// A number below `end`, which must not be 0.
     pub fn below(&mut self, end: usize) -> usize {
-        // The bias of a remainder is far below what anybody could notice here.
+        // The modulo bias is negligible here.
         (self.next() % end as u64) as usize
     }
 
-    /// Whether something happens that happens in so many of a hundred cases.
+    /// True with this probability, in percent.
     pub fn percent(&mut self, chance: usize) -> bool {
         self.below(100) < chance
     }

@@ -1,4 +1,4 @@
-//! What a node's daemon takes of the machine.
+//! The resource usage of a node's daemon.
 
 use crate::bench::Desktop;
 use anyhow::{Context, Result};

@@ -1,4 +1,4 @@
-//! An engine in memory, for tests of the loop: it does what it is told at once, and can be taken away.
+//! An in-memory engine for tests of the loop. Calls take effect at once, and it can be disconnected.
 
 use super::*;
 use futures::StreamExt;
@@ -13,32 +13,32 @@ pub struct State {
     pub containers: BTreeMap<String, Found>,
     pub names: BTreeMap<String, String>,
     pub images: BTreeMap<String, Image>,
-    /// What registries have.
+    /// The images in registries.
     pub registry: Vec<String>,
     /// How long registries take to answer.
     pub registry_delay: Duration,
-    /// Images that registries give only to who knows a password.
+    /// The passwords of private images.
     pub passwords: BTreeMap<String, String>,
-    /// Whom images want to run as.
+    /// Each image's `USER`.
     pub users: BTreeMap<String, String>,
     /// What every container inherits from its image.
     pub image_labels: BTreeMap<String, String>,
-    /// Where the mounts of containers lead, by container and place in it.
+    /// Mount sources, by container and target.
     pub mounts: BTreeMap<(String, String), PathBuf>,
-    /// Commands that are not over yet, and those that fail.
+    /// Commands that are still running, and those that fail.
     pub lasting: Vec<String>,
     pub failing: Vec<String>,
     pub emulated: std::collections::BTreeSet<String>,
     /// Images that the registry has only for other platforms.
     pub without_variant: Vec<String>,
-    /// Images whose pull never comes to its end.
+    /// Images whose pull never finishes.
     pub stuck: Vec<String>,
     /// Every call that changes something.
     pub calls: Vec<String>,
     pub away: bool,
-    /// Takes connections and answers nothing.
+    /// Accepts connections but never responds.
     pub silent: bool,
-    /// What containers take: billionths of a processor, and bytes.
+    /// Each container's usage: nanocores and bytes.
     pub takes: BTreeMap<String, (u64, u64)>,
     /// The cap on the memory of all containers.
     pub memory_cap: Option<u64>,
@@ -46,9 +46,9 @@ pub struct State {
     /// Containers that neither stop nor can be removed for now.
     pub lingering: Vec<String>,
     pub frozen: std::collections::BTreeSet<String>,
-    /// Starts of containers whose name has this in it fail.
+    /// Starts fail for containers whose name contains this.
     pub start_fails: Option<String>,
-    /// The engine goes when it has started a container whose name has this in it, before it says so.
+    /// The engine disconnects after starting a container whose name contains this, before it replies.
     pub goes_at_start: Option<String>,
     next: u32,
 }
@@ -112,7 +112,7 @@ impl FakeEngine {
         let _ = self.events.send(Err(gone()));
     }
 
-    /// From now on a container takes so much.
+    /// Sets a container's resource usage.
     pub fn takes(&self, id: &str, nanocores: u64, memory_bytes: u64) {
         self.state().takes.insert(id.to_owned(), (nanocores, memory_bytes));
     }
@@ -141,7 +141,7 @@ impl FakeEngine {
         let _ = self.events.send(Ok(event));
     }
 
-    /// Tells that a container ran out of memory, before or after its end.
+    /// Emits an OOM event for a container, before or after its exit.
     pub fn out_of_memory(&self, id: &str) {
         let _ = self.events.send(Ok(EngineEvent::OutOfMemory { id: id.into() }));
     }

@@ -1,7 +1,6 @@
-//! The border to a container engine: what the agent asks of it, and what it answers.
+//! The interface to a container engine.
 //!
-//! The planner and the shell know this trait only. The one implementation that talks to a real engine is
-//! `docker`; it must never know pods.
+//! The planner and the shell use only this trait. The only real implementation is `docker`, which must not depend on pods.
 
 mod docker;
 #[cfg(test)]
@@ -28,10 +27,10 @@ use tokio::net::TcpStream;
 /// address, and the files in `/etc` that go with it.
 pub const ROUTED_ADDRESS: &str = "gaggle.dev/pod-ip";
 
-/// Among the labels of [`EngineEvent::Died`] if somebody had the engine stop or kill the container.
+/// Among the labels of [`EngineEvent::Died`] if the container was stopped or killed through the engine.
 pub(crate) const WAS_STOPPED: &str = "gaggle.dev/was-stopped";
 
-/// Why the engine did not do what it was asked.
+/// Why an engine call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EngineError {
     /// The engine cannot be reached, or did not answer in time.
@@ -53,26 +52,26 @@ impl EngineError {
     }
 }
 
-/// What an engine says of itself.
+/// Engine metadata.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Facts {
     pub version: String,
     pub cpus: u32,
     /// What pods may use: their cap, or else all of the machine's.
     pub memory_bytes: u64,
-    /// The size of the file system that holds its images and containers; `None` where that is not this desktop's.
+    /// The size of the file system that holds its images and containers; `None` if that is not on this node.
     pub storage_bytes: Option<u64>,
     pub os: String,
     pub kernel: String,
     /// As `uname -m` spells it: `x86_64`, `aarch64`.
     pub arch: String,
-    /// The engine's own clock when it answered: events from then on complete a listing.
+    /// The engine's clock at the reply. Events since then complete a listing.
     pub clock: Option<Timestamp>,
-    /// This desktop as containers with a network of their own reach it.
+    /// This node's address as seen from containers with their own network.
     pub gateway: Option<IpAddr>,
 }
 
-/// A container as the engine has it.
+/// A container as the engine reports it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Found {
     pub id: String,
@@ -84,7 +83,7 @@ pub struct Found {
     pub ips: Vec<String>,
 }
 
-/// What the engine's own list says of a container that runs.
+/// A running container in the engine's listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Running {
     pub id: String,
@@ -108,11 +107,11 @@ pub enum Processes {
     Capped,
 }
 
-/// What has been taken of a processor since the beginning, and of memory now.
+/// Cumulative CPU time and current memory usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     pub cpu_nanos: u64,
-    /// Without file pages that were not used lately.
+    /// Excludes inactive file pages.
     pub memory_bytes: u64,
 }
 
@@ -135,7 +134,7 @@ pub struct Exit {
     pub error: String,
 }
 
-/// Something happened to a container or an image.
+/// A change to a container or an image.
 #[derive(Clone, Debug, PartialEq)]
 pub enum EngineEvent {
     Started { id: String, labels: BTreeMap<String, String>, at: Timestamp },
@@ -145,13 +144,13 @@ pub enum EngineEvent {
     ImagesChanged,
 }
 
-/// An image on this desktop: its content id and every name that it answers to.
+/// An image on this node: its content id and all its names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
     pub id: String,
     pub names: Vec<String>,
     pub digests: Vec<String>,
-    /// What its layers take on disk.
+    /// The size of its layers on disk.
     pub bytes: u64,
 }
 
@@ -189,7 +188,7 @@ pub struct Extension {
     pub scratch: String,
 }
 
-/// What a registry is shown by who pulls from it.
+/// Registry credentials for a pull.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Credentials {
     pub username: String,
@@ -203,7 +202,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// How a container meets the network and IPC namespaces.
+/// A container's network and IPC namespaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Network {
     /// Its own namespace on the engine's default bridge.
@@ -214,7 +213,7 @@ pub enum Network {
     Join(String),
 }
 
-/// A file system put into a container.
+/// A file system mounted in a container.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Mount {
     Bind {
@@ -247,7 +246,7 @@ pub struct PublishedPort {
     pub host_port: u16,
 }
 
-/// Everything that makes a container.
+/// The parameters for creating a container.
 #[derive(Clone, Default, PartialEq)]
 pub struct ContainerSpec {
     pub name: String,
@@ -314,11 +313,11 @@ pub struct LogQuery {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExecResult {
     pub code: i64,
-    /// The beginning of what it wrote.
+    /// The beginning of its output.
     pub output: String,
 }
 
-/// What becomes of a process' input when a client has no more.
+/// What happens to a process's stdin when the client's input ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EndOfInput {
     Closes,
@@ -326,20 +325,20 @@ pub enum EndOfInput {
     Stays,
 }
 
-/// How a client joins a container's own process.
+/// How a client attaches to a container's main process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attachment {
-    /// `tty` says what the container was made with.
+    /// `tty` is the setting that the container was created with.
     pub stdio: Stdio,
     pub end: EndOfInput,
-    /// What the process has said so far comes first.
+    /// Earlier output is replayed first.
     pub replays: bool,
 }
 
 /// How far a pull has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PullProgress {
-    /// The layer that it is about; empty for the whole.
+    /// The layer concerned; empty for the whole image.
     pub layer: String,
     pub status: String,
     pub current_bytes: Option<u64>,
@@ -349,7 +348,7 @@ pub struct PullProgress {
 /// A container engine.
 #[async_trait::async_trait]
 pub trait Engine: Send + Sync + 'static {
-    /// Whether the engine answers at all: the lightest question that there is, and the only one with a short limit.
+    /// Whether the engine responds. The cheapest call, and the only one with a short timeout.
     async fn ping(&self) -> Result<(), EngineError>;
     async fn facts(&self) -> Result<Facts, EngineError>;
     /// Whether it can run pods whose files are in `dir`. The error names the cause and the remedy. Needs [`PAUSE_IMAGE`].
@@ -360,11 +359,11 @@ pub trait Engine: Send + Sync + 'static {
     async fn erase_subdirectories(&self, _dir: &std::path::Path) -> Result<(), EngineError> {
         Err(EngineError::Refused("this engine cannot delete files".into()))
     }
-    /// Changes whenever the engine starts without its containers, as after a reboot. `None` if it cannot be told.
+    /// Changes whenever the engine starts without its containers, as after a reboot. `None` if unknown.
     async fn incarnation(&self) -> Result<Option<String>, EngineError> {
         Ok(None)
     }
-    /// Changes at every start of the engine, also with live restore. `None` if it cannot be told.
+    /// Changes at every start of the engine, also with live restore. `None` if unknown.
     fn run_id(&self) -> Option<String> {
         None
     }
@@ -376,14 +375,14 @@ pub trait Engine: Send + Sync + 'static {
     fn gpu_count(&self) -> usize {
         0
     }
-    /// The containers with all of these labels, in whatever state.
+    /// The containers with all of these labels, in any state.
     async fn list(&self, labels: &[(String, String)]) -> Result<Vec<Found>, EngineError>;
-    /// Those that run, by the engine's own list: none of them is asked about, so that one that hangs hides no other.
+    /// The running ones, from the listing alone. None is inspected, so a hung container cannot hide the others.
     async fn running(&self, labels: &[(String, String)]) -> Result<Vec<Running>, EngineError>;
     async fn inspect(&self, id: &str) -> Result<Found, EngineError>;
-    /// What a running container has taken so far.
+    /// A running container's resource usage.
     async fn counters(&self, id: &str) -> Result<Counters, EngineError>;
-    /// Stops a container's processes where they are, or lets them go on.
+    /// Freezes or thaws a container's processes.
     async fn freeze(&self, id: &str, _frozen: bool) -> Result<(), EngineError> {
         Err(EngineError::Refused(format!("this engine cannot freeze {id}")))
     }
@@ -427,9 +426,9 @@ pub trait Engine: Send + Sync + 'static {
     async fn remove(&self, id: &str) -> Result<(), EngineError>;
     async fn remove_volume(&self, name: &str) -> Result<(), EngineError>;
     async fn exec(&self, id: &str, command: &[String], timeout: Duration) -> Result<ExecResult, EngineError>;
-    /// Runs a command in a container and talks with it, for as long as both sides like.
+    /// Runs an interactive command in a container, with no timeout.
     async fn interactive(&self, id: &str, command: &[String], stdio: Stdio) -> Result<Process, EngineError>;
-    /// Talks with a container's own process.
+    /// Attaches to a container's main process.
     async fn attach(&self, id: &str, how: Attachment) -> Result<Process, EngineError>;
     /// A connection to a port on a running container's own loopback.
     async fn connect_inside(&self, id: &str, port: u16) -> io::Result<TcpStream>;
@@ -457,8 +456,7 @@ pub trait Engine: Send + Sync + 'static {
         Ok(Default::default())
     }
     async fn images(&self) -> Result<Vec<Image>, EngineError>;
-    /// Whom an image's containers run as where nobody says otherwise, as the image has it (`USER`): `1000`, `web:web`, or
-    /// nothing for root.
+    /// An image's default user (`USER`): `1000`, `web:web`, or empty for root.
     async fn image_user(&self, image: &str) -> Result<String, EngineError>;
     async fn image_details(&self, image: &str) -> Result<ImageDetails, EngineError> {
         Err(EngineError::Refused(format!("this engine cannot inspect {image}")))
@@ -486,7 +484,7 @@ pub trait Engine: Send + Sync + 'static {
     ) -> Result<String, EngineError> {
         Err(EngineError::Refused(format!("this engine cannot look up {tag}")))
     }
-    /// `credentials`: what the registry is shown; `None`: it is asked as by anybody.
+    /// Pulls an image, anonymously if `credentials` is `None`.
     fn pull(
         &self,
         image: &str,

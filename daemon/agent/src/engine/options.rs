@@ -24,7 +24,7 @@ pub(crate) struct Options {
     pub shm_bytes: Option<i64>,
     /// By the target of a read-only bind mount: whether the mounts below it are read-only too.
     pub recursive_read_only: Vec<(String, bool)>,
-    /// Words before its command, also where that is the image's.
+    /// Arguments to prepend to its command, even if that is the image's.
     pub command_prefix: Vec<String>,
     /// The targets of bind mounts that are better copied into the container.
     pub copies: Vec<String>,

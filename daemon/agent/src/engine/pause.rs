@@ -1,16 +1,16 @@
-//! The image that holds a pod's namespaces, made here so that no registry is needed.
+//! The sandbox image, built here so that no registry is needed.
 //!
-//! Its only file is the program in `pause/main.rs`. That does not answer SIGTERM (process 1 ignores what it has no handler
-//! for), so its containers are created with SIGKILL as their stop signal.
+//! Its only file is the program in `pause/main.rs`. That ignores SIGTERM (process 1 ignores signals without a handler), so its
+//! containers are created with SIGKILL as their stop signal.
 
 mod aarch64;
 
 use super::EngineError;
 
-/// The name that the image is known by on every desktop.
+/// The image's name on every node.
 ///
-/// A node imports the image only if this name is missing, so an upgraded node keeps the one that it has. The tag must change
-/// when the program's behaviour does, and only then.
+/// A node imports the image only if this name is missing, so an upgraded node keeps the one that it has. The tag must change when
+/// the program's behaviour does, and only then.
 pub const PAUSE_IMAGE: &str = "gaggle.dev/pause:1";
 
 /// Empty in a build for another architecture.

@@ -64,7 +64,7 @@ impl Saver {
             scratch: scratch.clone(),
         };
         engine.extend_image(extension, name).await?;
-        // As a pulled image, it can be made again, and so gives way when the disk is short.
+        // Recorded as pulled: it can be rebuilt, so it may be collected under disk pressure.
         self.builds.record(engine, name, Arrival::Pulled).await?;
         drop(transfer);
         self.builds.publish(engine).await;

@@ -52,7 +52,7 @@ impl Layouts {
         }
     }
 
-    /// Now and then, removes the records of pods that are not in use and have no directory.
+    /// Periodically removes the records of pods that are not in use and have no directory.
     pub fn prune(&mut self, is_in_use: impl Fn(&str) -> bool) {
         if self.pruned_at.elapsed() < PRUNE_EVERY {
             return;

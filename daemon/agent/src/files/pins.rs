@@ -64,7 +64,7 @@ pub fn pin(source: &Path, place: &Path) -> io::Result<Pin> {
     Ok(pin)
 }
 
-/// Pins anew, for reading a stopped container's files. `None` if `source` is no pin, or its original is gone.
+/// Pins again, for reading a stopped container's files. `None` if `source` is no pin, or its original is gone.
 pub fn again(agent_dir: &Path, source: &Path) -> Option<Pin> {
     let in_pods = source.strip_prefix(agent_dir.join("pods")).ok()?;
     (in_pods.iter().count() == 3 && in_pods.iter().nth(1)? == DIR).then_some(())?;

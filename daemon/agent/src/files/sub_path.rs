@@ -1,8 +1,8 @@
-//! The way to a `subPath`: made where it is missing, and never out of its volume.
+//! Resolution of a `subPath`, which creates missing directories and never leaves the volume.
 //!
-//! Containers write into volumes, also links that lead anywhere on the desktop. So what is mounted has no link in its path any more,
-//! and new directories are made from one that is held open to the next. What this does not cover: Docker mounts by name, so that
-//! whoever puts a link there between this look and the start, a fraction of a second later, is followed. [`super::pins`] closes that gap.
+//! Containers can write symlinks to anywhere on the node into a volume. So the mounted path is fully resolved, and each new
+//! directory is created relative to its open parent. Not covered: Docker mounts by name, and follows a link created between this
+//! check and the start. [`super::pins`] closes that gap.
 
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open, openat};
@@ -12,8 +12,8 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
-/// Where `path` below the volume at `root` really is. Directories that are missing are made, with the mode of the volume. `path` is
-/// relative and has no steps up.
+/// Resolves `path` below the volume at `root`, creating missing directories with the volume's mode. `path` is relative and has no
+/// `..`.
 pub fn find(root: &Path, path: &Path) -> io::Result<PathBuf> {
     let root = fs::canonicalize(root)?;
     let (there, missing) = resolve(&root, path)?;
@@ -33,13 +33,13 @@ pub fn find(root: &Path, path: &Path) -> io::Result<PathBuf> {
     for step in &missing {
         let is_new = match mkdirat(&here, step, mode) {
             Ok(()) => true,
-            // Somebody else was faster, or it is a link that leads to nothing, which is not opened.
+            // It was created concurrently, or it is a dangling link, which is not opened.
             Err(Errno::EEXIST) => false,
             Err(error) => return Err(error.into()),
         };
         here = File::from(openat(&here, step, directory, Mode::empty())?);
         if is_new {
-            // This process' mask has taken some of it away.
+            // The umask has cleared some bits.
             fchmod(&here, mode)?;
         }
     }
@@ -58,7 +58,7 @@ pub fn find_existing(root: &Path, path: &Path) -> io::Result<PathBuf> {
     Ok(there)
 }
 
-/// Where the part of `path` that exists really is, and the rest.
+/// The resolved part of `path` that exists, and the rest.
 fn resolve<'p>(root: &Path, path: &'p Path) -> io::Result<(PathBuf, &'p Path)> {
     for there in path.ancestors() {
         match fs::canonicalize(root.join(there)) {

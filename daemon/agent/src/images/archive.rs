@@ -11,7 +11,7 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 
 const CHUNK_BYTES: usize = 256 << 10;
 const CHUNKS_WAITING: usize = 4;
-/// A larger list of images is cut off, and then fails to parse.
+/// A larger list of images is truncated, and then fails to parse.
 pub(super) const MAX_LIST_BYTES: u64 = 1 << 20;
 
 /// The blocking end of the filtered archive.

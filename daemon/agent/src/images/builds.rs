@@ -150,7 +150,7 @@ impl Builds {
         self.view.read(|store| images::is_only_for_others(store, tag, &self.catalog().architecture))
     }
 
-    /// Tells the scheduler that this node has found no build of an image for its architecture.
+    /// Reports to the scheduler that this node has found no build of an image for its architecture.
     pub async fn report_unusable(&self, engine: &dyn Engine, name: &str) {
         {
             let mut unusable = self.unusable();
@@ -221,7 +221,7 @@ impl Builds {
         self.fetches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Syncs on request, and publishes while the view is `current`.
+    /// Syncs on request, and publishes while the local replica is `current`.
     pub async fn run(
         self: Arc<Self>,
         engine: watch::Receiver<Option<Arc<dyn Engine>>>,

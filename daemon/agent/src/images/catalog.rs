@@ -225,7 +225,7 @@ impl Catalog {
         own.map(|entry| &entry.build.id).or(earlier.map(|earlier| &earlier.id))
     }
 
-    /// Takes in the digests of the engine's images, and adopts the [equal builds](Self::equal_builds).
+    /// Records the digests of the engine's images, and adopts the [equal builds](Self::equal_builds).
     pub fn match_digests(&mut self, store: &Store, images: &[Image]) {
         for entry in self.tags.values_mut() {
             let image = images.iter().find(|image| image.id == entry.id);

@@ -1,4 +1,4 @@
-//! How a desktop's image enters the cluster: somebody on that desktop names it, and it gets a second tag for their namespace.
+//! How a desktop's image enters the cluster: a user on that desktop names it, and it gets a second tag for their namespace.
 
 use super::catalog::{Arrival, Catalog, is_from_registry};
 use super::{Builds, digest_alias};
@@ -147,7 +147,7 @@ impl Catalog {
         if here.is_some_and(|here| here.id == own.id) && self.missing(store, &tag, Some(&own.id)).is_none() {
             return false;
         }
-        // A user's own build gives way only to a later load. A mere copy gives way to any later build.
+        // Only a later load supersedes a user's own build. Any later build supersedes a copy.
         let is_loaded = names::is_for_all(&tag) || here.is_some_and(|here| here.loaded);
         let is_copy = own.fetched.is_some() || is_from_registry(name, local);
         let is_later = |other: &Build| other.version > own.build.version && other.id != own.build.id;

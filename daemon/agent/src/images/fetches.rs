@@ -1,7 +1,7 @@
 //! The images that this node is fetching, so that one node pulls an image and the others wait for its copy. Pure.
 //!
-//! Of the nodes that need an image at the same moment, the first in an agreed order pulls it. No record is kept in the
-//! cluster: if that node is lost, nobody answers for it any more, and another pulls.
+//! Of the nodes that need an image at the same moment, the first in an agreed order pulls it. No record is kept in the cluster:
+//! if that node is lost, it stops answering, and another pulls.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -29,7 +29,7 @@ pub enum Asker {
 }
 
 struct Fetch {
-    /// Of the first attempt, so that nobody waits for the retries of a missing image.
+    /// Of the first attempt, so that other nodes do not wait for the retries of a missing image.
     began: Instant,
     /// `None` after a failure.
     stage: Option<Stage>,

@@ -8,10 +8,10 @@ use gaggle_base::pods::{ByteStream, StreamError};
 use gaggle_sched::images::{architecture, names};
 use gaggle_sched::scheduler::familiar;
 
-/// For whom images are loaded.
+/// The namespaces that get the loaded images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience {
-    /// The namespace of whoever loads them.
+    /// The namespace of the user who loads them.
     Namespace,
     /// That namespace, and all that have no build of their own.
     All,

@@ -144,7 +144,7 @@ impl Agent {
         }
     }
 
-    /// The entrypoint of an image; `None` if this node cannot tell.
+    /// The entrypoint of an image, if this node knows it.
     pub async fn image_entrypoint(&self, name: &str) -> Option<Vec<String>> {
         let engine = self.engine_now().ok()?;
         let (_, image) = self.find_shared(&*engine, name).await.ok()??;

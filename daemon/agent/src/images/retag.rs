@@ -1,7 +1,7 @@
 //! Filters that replace or remove the names in a `docker save` archive.
 //!
 //! `docker load` moves every tag that an archive names. So a user's archive gets the cluster's tags first, and a confined node
-//! loads a peer's archive without names. The archive is written anew, so that Docker cannot read it differently from this filter.
+//! loads a peer's archive without names. The archive is rewritten, so that Docker cannot read it differently from this filter.
 
 use super::archive::{MAX_LIST_BYTES, append_json, filter, header};
 use flate2::read::MultiGzDecoder;
@@ -129,7 +129,7 @@ fn rewrite(from: impl Read, to: impl Write, rename: Rename) -> io::Result<()> {
             _ => return Err(unexpected()),
         }
     }
-    // A transfer that broke off says so at its end.
+    // An interrupted transfer reports its error at the end.
     io::copy(&mut archive.into_inner(), &mut io::sink())?;
     // Last, so that no file is written through one.
     for (path, target) in links {

@@ -1,4 +1,4 @@
-//! When a node is short of memory or disk, and which pod goes. Pure.
+//! Detection of memory and disk pressure, and the choice of the pod to evict. Pure.
 
 use super::Tracked;
 use crate::planner::Eviction;
@@ -100,7 +100,7 @@ pub(super) fn has_storage_limit(pod: &Pod) -> bool {
     containers(pod).any(|container| storage_limit(container).is_some()) || volume_limits(pod).next().is_some()
 }
 
-/// In Kubernetes' words.
+/// The eviction for an exceeded storage limit, in Kubernetes' wording.
 pub(super) fn broken_limit(pod: &Pod, usage: &DiskUsage) -> Option<Eviction> {
     let exceeds = |used: Option<&u64>, limit: &str| used.is_some_and(|used| *used > bytes(limit));
     let volume = volume_limits(pod).find(|(name, limit)| exceeds(usage.volumes.get(*name), limit));

@@ -15,13 +15,13 @@ use std::collections::HashMap;
 const MAX_ADJUSTMENT: u64 = 1000;
 /// Above Guaranteed pods and the owner's programs.
 const MIN_ADJUSTMENT: u64 = 2;
-/// A kill this soon after the cap was reached is put down to it.
+/// A kill this soon after the cap was reached is attributed to it.
 const BLAME_FOR: SignedDuration = SignedDuration::from_secs(4);
 /// What Docker reports for SIGKILL.
 const KILLED: i32 = 137;
 
-/// The processes of a pod beyond its request score above the cap, and those of any other pod below it. Subtracting the use
-/// again leaves a margin against a pod that outgrows its request between two looks.
+/// The processes of a pod beyond its request score above the cap, and those of any other pod below it. Subtracting the use again
+/// leaves a margin against a pod that outgrows its request between two samples.
 fn adjustment(used: u64, request: u64, cap: u64) -> u64 {
     if used > request {
         return MAX_ADJUSTMENT;
@@ -42,7 +42,7 @@ fn can_exceed_request(pod: &Tracked, name: &str) -> bool {
     })
 }
 
-/// A running container at the last look.
+/// A running container at the last sample.
 #[derive(Clone, Copy, Default)]
 struct Seen {
     kills: u64,

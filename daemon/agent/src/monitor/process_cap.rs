@@ -7,11 +7,11 @@ use crate::shell::Question;
 use std::collections::HashSet;
 
 impl Monitor {
-    /// Tells each container once. When the cap of all pods is hit, the container with the most processes is told.
+    /// Emits one Event per container. When the cap of all pods is hit, the container with the most processes gets it.
     pub(super) async fn watch_processes(&self) {
         let cgroup = PodCgroup::of(&self.cluster);
         let mut refusals = cgroup.process_cap(None).map_or(0, |all| all.refusals);
-        let mut told = HashSet::new();
+        let mut reported = HashSet::new();
         loop {
             self.engine_after(SAMPLE_EVERY).await;
             let Some(all) = cgroup.process_cap(None) else { continue };
@@ -22,9 +22,9 @@ impl Monitor {
                 containers.filter_map(|(pod, it)| Some((pod, it, cgroup.process_cap(Some(&it.id))?)));
             let capped = Vec::from_iter(capped);
             let most = capped.iter().map(|(.., own)| own.used).max().filter(|_| is_full);
-            told.retain(|id| capped.iter().any(|(_, container, _)| container.id == *id));
+            reported.retain(|id| capped.iter().any(|(_, container, _)| container.id == *id));
             for (pod, container, own) in capped {
-                if (own.refusals > 0 || Some(own.used) == most) && told.insert(container.id.clone()) {
+                if (own.refusals > 0 || Some(own.used) == most) && reported.insert(container.id.clone()) {
                     let uid = pod.pod.metadata.uid.clone().unwrap_or_default();
                     let note = note(&container.name, own.max, all.max);
                     _ = self.questions.send(Question::Note { uid, note }).await;

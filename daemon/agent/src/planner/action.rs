@@ -18,10 +18,10 @@ pub enum Action {
         spec: Box<ContainerSpec>,
         volumes: Vec<Volume>,
         needs: Box<Needs>,
-        /// It is not over before its `postStart` hook is.
+        /// The start is incomplete until the `postStart` hook has finished.
         has_hook: bool,
     },
-    /// Get an image for one start of a container. `unusable_secrets`: of those that the pod has for that.
+    /// Get an image for one start of a container. `unusable_secrets` are among the pod's pull secrets.
     Pull { container: String, restart_count: u32, request: PullSpec, unusable_secrets: Vec<String> },
     /// Run a container's `preStop` hook, ask it to end, and kill it after `grace`.
     Stop {
@@ -31,8 +31,8 @@ pub enum Action {
         pre_stop: Option<Box<LifecycleHandler>>,
         why: String,
     },
-    /// Remove a container that does not run, or a sandbox that may be killed, and its memory volumes. `is_over`: nothing of the
-    /// pod runs any more for good, so that nobody needs what its other volumes hold on this desktop.
+    /// Remove a stopped container, or a sandbox that may be killed, and its memory volumes. `is_over`: the pod will never run
+    /// again, so the contents of its other volumes on this node are not needed.
     Remove { id: String, volumes: Vec<String>, is_over: bool },
     /// Nothing is left on the engine: remove the pod's files, and then the object, unless a finalizer holds it.
     Forget,
@@ -40,10 +40,10 @@ pub enum Action {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// In this order; a pod's next plan is made when they are done.
+    /// Run in order. The pod is planned again when they are done.
     pub actions: Vec<Action>,
     pub status: PodStatus,
-    /// To be remembered: see [`super::Memory::ending_since`].
+    /// The new [`super::Memory::ending_since`].
     pub ending_since: Option<Timestamp>,
     /// When to plan again although nothing changed.
     pub wake_at: Option<Timestamp>,

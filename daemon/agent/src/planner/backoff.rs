@@ -1,5 +1,4 @@
-//! How long to wait before trying again. (Kubernetes, "Container restart policy": 10 s, doubling up to 5 min,
-//! forgotten after 10 min of running well.)
+//! Retry back-off, as in Kubernetes' "Container restart policy": 10 s, doubling up to 5 min, reset after 10 min of running.
 
 use k8s_openapi::jiff::Timestamp;
 use std::time::Duration;

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
-/// What a condition is now.
+/// A condition's current value.
 pub struct Verdict {
     pub holds: bool,
     pub reason: Option<&'static str>,
@@ -25,8 +25,7 @@ impl Verdict {
     }
 }
 
-/// The agent's conditions, with their old transition times where the status is the same, and everybody else's
-/// as they are.
+/// The agent's conditions, with their old transition times where the status is unchanged, plus all other conditions unmodified.
 pub fn merge(
     existing: Option<&PodStatus>,
     own: Vec<(&'static str, Verdict)>,

@@ -1,10 +1,9 @@
-//! A plan while its steps add to it.
+//! A plan under construction.
 
 use super::action::Action;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
 
-/// What a plan is gathered in.
 #[derive(Default)]
 pub struct Draft {
     pub actions: Vec<Action>,
@@ -40,6 +39,6 @@ impl Waiting {
 pub struct Verdict {
     pub reason: String,
     pub message: String,
-    /// Nothing of its own did it.
+    /// The pod is not the cause.
     pub disrupted: bool,
 }

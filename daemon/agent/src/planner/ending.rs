@@ -1,4 +1,4 @@
-//! The end of a pod: deleted, finished, or out of time.
+//! Termination of a pod that is deleted, finished, or past its deadline.
 
 use super::action::Action;
 use super::backoff::after;
@@ -17,26 +17,26 @@ use std::time::Duration;
 /// Kubernetes' default `terminationGracePeriodSeconds`.
 const DEFAULT_GRACE: Duration = Duration::from_secs(30);
 
-/// What a container has to end whose turn comes when its pod's time is over, unless the pod has less in all.
+/// The grace of a container whose turn comes after the pod's period has expired, unless that period is shorter.
 const LEAST_GRACE: Duration = Duration::from_secs(2);
 
 /// A changed deletion deadline that is earlier by less than this is the same one.
 const DEADLINE_SLACK: Duration = Duration::from_secs(1);
 
-/// Why a pod is not to run any more.
+/// Why a pod must terminate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// Its object was deleted: nothing stays.
+    /// Its object was deleted, so everything is removed.
     Deleted,
-    /// Its status says Succeeded or Failed, which is for good: what has ended stays for its logs.
+    /// Its phase is Succeeded or Failed, which is final. Exited containers stay for their logs.
     Finished,
-    /// It was, or has to be, though it is not over: a Job makes another one.
+    /// It was or must be stopped before completion. A Job replaces it.
     Interrupted,
-    /// It had `activeDeadlineSeconds`.
+    /// It exceeded `activeDeadlineSeconds`.
     OutOfTime,
 }
 
-/// Whether, and why, the pod is to end.
+/// Why the pod must terminate, if it must.
 pub fn ending(input: &Input, standing: &PodStanding, draft: &mut Draft) -> Option<Ending> {
     let pod = input.context.pod;
     if pod.metadata.deletion_timestamp.is_some() {
@@ -44,7 +44,7 @@ pub fn ending(input: &Input, standing: &PodStanding, draft: &mut Draft) -> Optio
         return Some(Ending::Deleted);
     }
     let is_over = |status: &&PodStatus| status.phase.as_deref().is_some_and(is_final_phase);
-    let own = input.memory.status.as_ref().filter(|status| !interruption::is_told(status));
+    let own = input.memory.status.as_ref().filter(|status| !interruption::is_reported(status));
     if pod.status.as_ref().filter(is_over).or(own.filter(is_over)).is_some() {
         return Some(Ending::Finished);
     }
@@ -64,12 +64,12 @@ pub fn ending(input: &Input, standing: &PodStanding, draft: &mut Draft) -> Optio
     Some(Ending::OutOfTime)
 }
 
-/// Stops what runs, then removes what may go.
+/// Stops running containers, then removes those that are not needed.
 pub fn wind_down(input: &Input, pod: &PodStanding, ending: &Ending, draft: &mut Draft) {
     for standing in pod.all().filter(|standing| standing.is_absent()) {
         draft.waiting.insert(standing.container.name.clone(), Waiting::new("ContainerCreating", ""));
     }
-    // Containers that the pod does not name (any more) are of an older version of it.
+    // Containers that the spec does not name belong to an older version of the pod.
     let unnamed = input.observed.iter().filter(|observed| match &observed.role {
         Role::Sandbox => false,
         Role::Container(name) => !pod.all().any(|standing| standing.container.name == *name),
@@ -89,13 +89,13 @@ pub fn wind_down(input: &Input, pod: &PodStanding, ending: &Ending, draft: &mut 
                 input.observed.iter().partition(|observed| observed.role == Role::Sandbox);
             draft.actions.extend(others.into_iter().chain(sandboxes).map(remove));
         }
-        // What it is told by stays until the group knows.
+        // The evidence of the interruption stays until the status is committed.
         Ending::Interrupted => {}
         Ending::Finished | Ending::OutOfTime => leave_logs_only(input, draft),
     }
 }
 
-/// A pod all of whose containers ended, or whose initialisation failed for good.
+/// Cleans up a pod whose containers have all exited, or whose initialisation failed permanently.
 pub fn leave_finished(input: &Input, pod: &PodStanding, draft: &mut Draft) {
     for standing in pod.all().filter(|standing| standing.is_absent()) {
         draft.waiting.insert(standing.container.name.clone(), Waiting::new("PodInitializing", ""));
@@ -105,21 +105,21 @@ pub fn leave_finished(input: &Input, pod: &PodStanding, draft: &mut Draft) {
     }
 }
 
-/// Removes sandboxes and what was never started; ended containers stay for their logs.
+/// Removes sandboxes and containers that never started. Exited containers stay for their logs.
 fn leave_logs_only(input: &Input, draft: &mut Draft) {
     let useless =
         |observed: &&Observed| observed.role == Role::Sandbox || observed.state == RunState::Created;
     draft.actions.extend(input.observed.iter().filter(useless).map(remove));
 }
 
-/// The sandbox goes last, and with it all that the pod kept: a skim's finished pods would fill the disk.
+/// The sandbox is removed last, with all of the pod's data: a large batch's finished pods would fill the disk.
 fn remove(observed: &Observed) -> Action {
     let is_over = observed.role == Role::Sandbox;
     Action::Remove { id: observed.id.clone(), volumes: observed.volumes.clone(), is_over }
 }
 
-/// Stops the main containers, and then the sidecars one by one, the last one first, since each may need those before it.
-/// All of them share the pod's grace; when it is over, nobody waits for another. Returns whether anything still runs.
+/// Stops the main containers, then the sidecars one by one in reverse order, since each may need earlier ones. All share the
+/// pod's grace period, after which the order is dropped. Returns whether any container still runs.
 pub fn stop_all(input: &Input, pod: &PodStanding, draft: &mut Draft) -> bool {
     let running: Vec<_> = pod.running().collect();
     let (sidecars, others): (Vec<_>, Vec<_>) =
@@ -138,7 +138,7 @@ pub fn stop_all(input: &Input, pod: &PodStanding, draft: &mut Draft) -> bool {
         stop_within(input, container, observed, left.max(LEAST_GRACE.min(grace)), &why, draft);
     }
     draft.ending_since = (!running.is_empty()).then_some(since);
-    // An older start of a container that a newer one replaced can hardly still run; if it does, it goes too.
+    // A superseded instance of a container is unlikely to still run. If it does, stop it too.
     let stray = pod.all().flat_map(|standing| &standing.older).filter(|older| older.is_running());
     let stray: Vec<_> = stray.collect();
     for older in &stray {
@@ -151,7 +151,7 @@ pub fn stop(input: &Input, container: &Container, observed: &Observed, why: &str
     stop_within(input, container, observed, grace(input), why, draft);
 }
 
-/// The same for a container that has other time to end than its pod.
+/// The same, for a container whose grace period differs from its pod's.
 pub fn stop_within(
     input: &Input,
     container: &Container,
@@ -193,7 +193,7 @@ fn stop_after(
     });
 }
 
-/// How long containers may take to end: counted from when this desktop learns of it, so that clocks need not agree.
+/// The grace period. It counts from when this node learns of the termination, so clocks need not agree.
 pub fn grace(input: &Input) -> Duration {
     if input.may == May::Stop {
         return Duration::ZERO;
@@ -205,13 +205,13 @@ pub fn grace(input: &Input) -> Duration {
     seconds.map_or(DEFAULT_GRACE, |seconds| Duration::from_secs(u64::try_from(seconds).unwrap_or_default()))
 }
 
-/// Whether every container that a pod needs for its end has ended.
+/// Whether every container that the pod's termination waits for has exited.
 pub fn nothing_runs(pod: &PodStanding) -> bool {
     pod.all()
         .all(|standing| matches!(standing.current, Current::Ended(_) | Current::Absent | Current::Created(_)))
 }
 
-/// The pod failed as a whole.
+/// The failure of a pod that exceeded its deadline.
 fn deadline_verdict() -> Verdict {
     Verdict {
         reason: "DeadlineExceeded".to_owned(),

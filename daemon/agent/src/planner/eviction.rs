@@ -1,4 +1,4 @@
-//! A pod that this node ends to relieve itself, or because the pod broke a storage limit.
+//! Eviction of a pod under node pressure, or for exceeding a storage limit.
 
 use super::action::Action;
 use super::draft::{Draft, Verdict};

@@ -7,12 +7,12 @@ use gaggle_sched::scheduler::familiar;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The images on this desktop.
+/// The images on this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImageIndex {
-    /// Content ids, by every name that the image answers to.
+    /// Content ids, by every name of the image.
     ids: BTreeMap<String, String>,
-    /// What a registry has them as (`nginx@sha256:...`), by content id.
+    /// Registry digests (`nginx@sha256:...`), by content id.
     digests: BTreeMap<String, String>,
     pub(crate) catalog: Arc<Catalog>,
 }
@@ -58,9 +58,8 @@ impl ImageIndex {
         tagged.map(|(_, id)| id).or_else(untagged).map(String::as_str)
     }
 
-    /// An image as statuses name it, by its content id: what it can be pulled as, if a registry has it. (Kubernetes on
-    /// Docker, `cri-dockerd`.)
-    pub fn told(&self, id: &str) -> String {
+    /// The `imageID` for a content id: a pullable reference if a registry has the image, as in `cri-dockerd`.
+    pub fn status_id(&self, id: &str) -> String {
         match self.digests.get(id) {
             Some(digest) => format!("docker-pullable://{}", names::origin(digest)),
             None => format!("docker://{id}"),

@@ -1,4 +1,4 @@
-//! Which image a start needs, and whether this desktop has it.
+//! Which image a start needs, and whether this node has it.
 
 use super::action::Action;
 use super::backoff::{after, delay};
@@ -23,7 +23,7 @@ pub fn pull_policy(container: &Container) -> &str {
 
 /// For how long a failed pull is shown as such before it shows as a back-off.
 const FAILURE_SHOWN: Duration = Duration::from_secs(3);
-/// How soon a pod that waits for the catalog looks at the images again.
+/// Poll interval of a pod that waits for the catalog.
 const LISTED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The build of `image` that the pod has pinned for this node's architecture.
@@ -62,17 +62,17 @@ fn local_tag(input: &Input, image: &str) -> Result<String, Waiting> {
     }
     let id = input.images.find(&tag);
     if id.is_some_and(|id| is_tracked(&tag) && catalog.build(&tag, id).is_none()) {
-        // Whose tag it is will be known once it is recorded.
+        // The tag's owner is unknown until the catalog records it.
         return Err(Waiting::new("ContainerCreating", ""));
     }
-    // The plain tag is only for what a registry gives to anybody, and only if the desktop's users do not have it.
+    // The plain tag is only for public images, and only if the desktop's users do not have that tag.
     let is_public = id.map_or(is_tracked(&tag), |id| catalog.is_shared(&tag, id))
         && PullSpec::of(&input.context, &tag).0.credentials.is_empty()
         && images::current(store, &tag, &catalog.architecture).is_none_or(|current| !current.build.required);
     Ok(if is_public { tag } else { names::private(namespace, &tag) })
 }
 
-/// The name to create the container with, if its image is there for this start; else why not, and a pull if one is due.
+/// The image name to create the container with. Otherwise the reason for waiting; requests a pull if one is due.
 pub fn ready(
     input: &Input,
     container: &Container,
@@ -105,7 +105,7 @@ pub fn ready(
     Err(Waiting::new("ContainerCreating", ""))
 }
 
-/// Whether `image` is there; else why not, and a pull if one is due.
+/// Succeeds if `image` is present. Otherwise gives the reason for waiting, and requests a pull if one is due.
 fn fetch(
     input: &Input,
     container: &Container,
@@ -155,7 +155,7 @@ fn fetch(
             Err(creating())
         }
         (PullState::Pending, None) => Err(creating()),
-        // Somebody else has put it there.
+        // The image has arrived by another route.
         (PullState::Failed, _) if current && !is_new && pull_policy(container) != "Always" => Ok(()),
         (PullState::Failed, None) => {
             pull(draft);

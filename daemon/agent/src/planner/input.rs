@@ -15,7 +15,7 @@ pub struct Input<'a> {
     pub observed: &'a [Observed],
     pub memory: &'a Memory,
     pub images: &'a ImageIndex,
-    /// What the flock lets this desktop do with the pod.
+    /// What fencing permits for the pod.
     pub may: May,
     pub now: Timestamp,
 }

@@ -1,7 +1,7 @@
-//! Work that was cut off from outside: its engine or its node stopped, its network moved, or it was fenced.
+//! Run-to-completion pods that were interrupted: the engine or node stopped, the network moved, or the pod was fenced.
 //!
-//! A service just starts again. But many programs exit with 0 when they are asked to stop, and work that did so would count as
-//! done. So such a pod fails as disrupted, and its Job or Workflow makes another.
+//! A service just restarts. But many programs exit with 0 when asked to stop, which would count as success. So such a pod fails
+//! as disrupted, and its Job or Workflow replaces it.
 
 use super::backoff::after;
 use super::draft::Verdict;
@@ -14,7 +14,7 @@ use gaggle_sched::controller::{DISRUPTION_TARGET, is_batch};
 use k8s_openapi::api::core::v1::{Pod, PodCondition, PodStatus};
 use std::time::Duration;
 
-/// The condition's reason, as the kubelet of a machine that is shut down gives it.
+/// The condition's reason, as the kubelet sets it on node shutdown.
 pub const REASON: &str = "TerminationByKubelet";
 /// Its reason when the leader deletes the pod because of its node.
 const BY_LEADER: &str = "DeletionByTaintManager";
@@ -23,8 +23,8 @@ const TERMINATED: &str = "Terminated";
 const UNKNOWN_CAUSE: &str = "The pod was interrupted: Docker or the node was stopped, the node's pod subnet moved, or \
                              the node lost contact with the leader for too long";
 
-/// An engine ends all containers at once, and notes it of one after the other. What ended longer before its sandbox ended by
-/// itself, while nobody looked.
+/// A stopping engine ends all containers at once, but records their exits one by one. A container that exited more than this
+/// before its sandbox did so by itself, unobserved.
 const AT_ONCE: Duration = Duration::from_secs(10);
 
 /// Whether the pod runs to completion, so that its exit code is a result.
@@ -46,7 +46,7 @@ pub fn deleted_with_node(pod: &Pod) -> Option<Verdict> {
     Some(Verdict { reason: TERMINATED.to_owned(), message, disrupted: false })
 }
 
-/// Why the pod has to fail, if it was interrupted or has to be.
+/// Why the pod must fail, if it was or must be interrupted.
 pub fn interruption(input: &Input, pod: &PodStanding) -> Option<Verdict> {
     let succeeded = |it: &Standing| matches!(&it.current, Current::Ended(ended) if ended.succeeded());
     let would_count = match restart_policy(input.context.pod) {
@@ -59,13 +59,13 @@ pub fn interruption(input: &Input, pod: &PodStanding) -> Option<Verdict> {
         return None;
     }
     let status = input.memory.status.as_ref().or(input.context.pod.status.as_ref());
-    let condition = status.and_then(|status| status.conditions.iter().flatten().find(|it| tells(it)));
-    let told = condition.is_some();
+    let condition = status.and_then(|status| status.conditions.iter().flatten().find(|it| is_own_condition(it)));
+    let reported = condition.is_some();
     let interrupted = match pod.running().next() {
         Some((_, observed)) => {
-            input.may == May::Stop || (told && input.memory.is_stopping(&observed.id, true))
+            input.may == May::Stop || (reported && input.memory.is_stopping(&observed.id, true))
         }
-        None => told || ended_with_sandbox(pod),
+        None => reported || ended_with_sandbox(pod),
     };
     interrupted.then(|| Verdict {
         reason: TERMINATED.to_owned(),
@@ -74,17 +74,17 @@ pub fn interruption(input: &Input, pod: &PodStanding) -> Option<Verdict> {
     })
 }
 
-/// Whether a status that this agent has composed says so.
-pub fn is_told(status: &PodStatus) -> bool {
-    status.conditions.iter().flatten().any(tells)
+/// Whether a status composed by this agent reports an interruption.
+pub fn is_reported(status: &PodStatus) -> bool {
+    status.conditions.iter().flatten().any(is_own_condition)
 }
 
-/// Whether it is the condition by which this agent says so.
-pub fn tells(condition: &PodCondition) -> bool {
+/// Whether this is the agent's condition for an interruption.
+pub fn is_own_condition(condition: &PodCondition) -> bool {
     condition.type_ == DISRUPTION_TARGET && condition.reason.as_deref() == Some(REASON)
 }
 
-/// A sandbox ends before what runs in it only when everything does: the agent removes it last.
+/// The agent removes a sandbox last, so it exits before its containers only when everything is stopped.
 fn ended_with_sandbox(pod: &PodStanding) -> bool {
     let Some(RunState::Exited(end)) = pod.sandbox.map(|sandbox| &sandbox.state) else { return false };
     let with_it = |standing: &Standing| match &standing.current {

@@ -1,4 +1,4 @@
-//! What the agent remembers of a pod between plans and the engine does not know.
+//! Per-pod state that persists between plans and is not stored in the engine.
 
 use super::backoff::{CRASH_RESET, after, delay};
 use crate::identity::{Observed, Role};
@@ -8,32 +8,32 @@ use k8s_openapi::jiff::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Lost with the daemon: after a restart, restart counts come from labels, and the rest begins anew.
+/// Not persisted. After a daemon restart, restart counts come from labels and the rest is reset.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Memory {
-    /// When this desktop first saw the pod.
+    /// When this node first saw the pod.
     pub accepted_at: Timestamp,
     /// By container and restart count: the image for that start.
     pub pulls: BTreeMap<(String, u32), Pull>,
-    /// By container: its restarts without running well.
+    /// By container: its consecutive crashes.
     pub crashes: BTreeMap<String, Crashes>,
-    /// By container (or the sandbox, as `None`): the engine did not make it.
+    /// By container (`None` for the sandbox): the engine failed to create or start it.
     pub refusals: BTreeMap<Option<String>, Refusal>,
     /// Since when all of the pod's containers are being stopped; `None` while they are not.
     pub ending_since: Option<Timestamp>,
-    /// By container id: being stopped, and when it is killed.
+    /// By container id: the kill deadline of a stop in progress.
     pub stopping: BTreeMap<String, Timestamp>,
-    /// By container id: of those, the ones that have no time to end.
+    /// The ids in `stopping` that have no grace period.
     pub killing: BTreeSet<String>,
-    /// By container id: what its probes found.
+    /// Probe results by container id.
     pub health: BTreeMap<String, Health>,
-    /// By container: the start whose `postStart` hook has not ended well yet.
+    /// By container: the start whose `postStart` hook has not succeeded yet.
     pub post_starts: BTreeMap<String, PostStart>,
-    /// The newest status that was composed, which may be ahead of the view's.
+    /// The latest composed status, which may be ahead of the local replica.
     pub status: Option<PodStatus>,
 }
 
-/// The restart numbered `restart_count` was so many in a row.
+/// The number of consecutive crashes as of restart `restart_count`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Crashes {
     pub restart_count: u32,
@@ -43,7 +43,7 @@ pub struct Crashes {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Pull {
     pub state: PullState,
-    /// The last try's, until one succeeds.
+    /// The latest failure, until a pull succeeds.
     pub failure: Option<Failure>,
     pub failures: u32,
 }
@@ -56,7 +56,7 @@ pub enum PullState {
     Failed,
 }
 
-/// Why an image could not be had.
+/// Why a pull failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub message: String,
@@ -87,7 +87,7 @@ pub struct Health {
     pub failed: Option<String>,
 }
 
-/// A start that is not over before its hook is: until then the container does not count as running.
+/// A start that waits for its hook. Until then the container does not count as running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PostStart {
     pub restart_count: u32,
@@ -101,7 +101,7 @@ pub enum Hook {
     /// The container has been started.
     Next,
     Runs,
-    /// Why, in Kubernetes' words.
+    /// The message, in Kubernetes' wording.
     Failed(String),
 }
 
@@ -134,7 +134,7 @@ impl Memory {
         }
     }
 
-    /// A restart was decided: `ran` is how long the one before it ran.
+    /// Records a restart. `ran` is how long the previous instance ran.
     pub fn restarted(&mut self, container: &str, restart_count: u32, ran: Option<Duration>) {
         let Some(before) = restart_count.checked_sub(1) else { return };
         if self.crashes.get(container).is_some_and(|crashes| crashes.restart_count == restart_count) {
@@ -144,12 +144,11 @@ impl Memory {
         self.crashes.insert(container.to_owned(), Crashes { restart_count, in_a_row });
     }
 
-    /// How many restarts in a row count for the wait before the next, when the start numbered `restart_count`
-    /// has ended. A daemon that was restarted knows of none, as a kubelet: what a desktop went through is not the
-    /// container's fault.
+    /// The consecutive crashes that determine the back-off after start `restart_count` has exited. As in the kubelet, a daemon
+    /// restart resets the count: a node's failure is not the container's fault.
     pub fn crashes_in_a_row(&self, container: &str, restart_count: u32, ran: Option<Duration>) -> u32 {
         match self.crashes.get(container) {
-            // Already decided: there is nothing to wait for any more.
+            // The restart is already decided, so no back-off remains.
             Some(crashes) if crashes.restart_count > restart_count => 0,
             _ if ran.is_some_and(|ran| ran >= CRASH_RESET) => 0,
             Some(crashes) if crashes.restart_count == restart_count => crashes.in_a_row,
@@ -157,13 +156,13 @@ impl Memory {
         }
     }
 
-    /// How far the `postStart` hook of a container's start is; `None` if there is none, or it has ended well.
+    /// The state of a start's `postStart` hook; `None` if there is none or it has succeeded.
     pub fn hook(&self, container: &str, restart_count: u32) -> Option<&Hook> {
         let start = self.post_starts.get(container).filter(|start| start.restart_count == restart_count);
         start.map(|start| &start.hook)
     }
 
-    /// `None`: it has ended well.
+    /// `None` means that the hook succeeded.
     pub fn set_hook(&mut self, container: &str, restart_count: u32, hook: Option<Hook>) {
         match hook {
             Some(hook) => {
@@ -173,7 +172,7 @@ impl Memory {
         }
     }
 
-    /// The engine has started a container, whoever tells of it.
+    /// Records a container's start, whichever source reports it.
     pub fn started(&mut self, observed: &Observed) {
         let Role::Container(name) = &observed.role else { return };
         self.made(Some(name));
@@ -182,8 +181,8 @@ impl Memory {
         }
     }
 
-    /// All that was to be started has been, or never will be: a hook that is still due then belongs to nothing. Unless its
-    /// container is there: the engine may have started it and gone before it could say so.
+    /// Drops hooks that are still due after all starts have finished or failed, unless their container exists: the engine may
+    /// have started it and disconnected before replying.
     pub fn starts_are_over<'o>(&mut self, there: impl Iterator<Item = &'o Observed> + Clone) {
         self.post_starts.retain(|name, start| {
             let is_its = |observed: &Observed| {
@@ -204,7 +203,7 @@ impl Memory {
         self.refusals.remove(&container.map(str::to_owned));
     }
 
-    /// Nothing of a deleted pod is left, nor will be: whoever holds its object waits for a final phase.
+    /// Gives a fully removed pod a terminal phase, which the holder of its finalizer waits for.
     pub fn is_over(&mut self) {
         let Some(status) = &mut self.status else { return };
         if !status.phase.as_deref().is_some_and(is_final_phase) {
@@ -212,13 +211,12 @@ impl Memory {
         }
     }
 
-    /// Whether a stop is under way; one that is to be at once is, only if it was to be at once.
+    /// Whether a stop is in progress. With `at_once`, only an immediate kill counts.
     pub fn is_stopping(&self, id: &str, at_once: bool) -> bool {
         self.stopping.contains_key(id) && (!at_once || self.killing.contains(id))
     }
 
-    /// A container has ended. Where it was killed for what the desktop knows, and nothing was wrong with it, the next start
-    /// does not wait.
+    /// Records a container's exit. If the node killed it through no fault of its own, the next start has no back-off.
     pub fn ended(&mut self, observed: &Observed) {
         self.stopping.remove(&observed.id);
         let was_killed = self.killing.remove(&observed.id);

@@ -1,8 +1,7 @@
-//! What should happen to a pod's containers next, and what its status is: pure.
+//! The pure planner of a pod's next actions and status.
 //!
-//! One function, `plan`, from what is wanted (the pod), what is (its containers on the engine) and what is
-//! remembered (back-offs, pulls, refusals) to actions and a status. It must never know the engine, the clock or
-//! the channel that anything comes from; asked twice with the same input it says the same.
+//! `plan` maps the desired state (the pod), the observed state (its containers) and memory (back-offs, pulls, refusals) to
+//! actions and a status. It is deterministic, and must not access the engine, the clock or any channel.
 
 mod action;
 mod backoff;
@@ -62,9 +61,9 @@ pub fn plan(input: &Input, writes: &Writes, eviction: Option<&Eviction>) -> Plan
     Plan { actions: draft.actions, status, ending_since: draft.ending_since, wake_at: draft.wake_at, drain }
 }
 
-/// What to do with containers of ours that no pod explains: end them, then remove them.
+/// Stops and then removes the agent's containers that belong to no pod.
 pub fn clear_away<'a>(orphans: impl Iterator<Item = &'a Observed>, memory: &Memory) -> Vec<Action> {
-    /// Nobody waits for them, but what they write to a desktop's disk should be whole.
+    /// No pod waits for them, but their writes to the node's disk should complete.
     const GRACE: Duration = Duration::from_secs(10);
     let orphans: Vec<_> = orphans.collect();
     let running = |orphan: &&&Observed| orphan.is_running() && orphan.role != Role::Sandbox;
@@ -78,7 +77,7 @@ pub fn clear_away<'a>(orphans: impl Iterator<Item = &'a Observed>, memory: &Memo
                     Role::Container(name) => name.clone(),
                     Role::Sandbox => String::new(),
                 },
-                // An identity that is explained by nothing here may run elsewhere.
+                // An orphaned at-most-once container may already run elsewhere.
                 grace: if orphan.single { Duration::ZERO } else { GRACE },
                 pre_stop: None,
                 why: "no pod on this node explains it".to_owned(),
@@ -93,7 +92,7 @@ pub fn clear_away<'a>(orphans: impl Iterator<Item = &'a Observed>, memory: &Memo
     removals.collect()
 }
 
-/// A note about a pod, for the events that `kubectl describe` shows.
+/// An Event about a pod, as shown by `kubectl describe`.
 pub fn note_for(pod: &super::identity::PodId, note: PodNote) -> Note {
     use gaggle_sched::controller::NoteKind;
     use gaggle_sched::state::Key;

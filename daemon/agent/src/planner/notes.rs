@@ -1,9 +1,9 @@
-//! What users should read in `kubectl describe` when a status changes.
+//! Events for changes of a pod's status.
 
 use super::standing::statuses;
 use k8s_openapi::api::core::v1::{ContainerStateWaiting, ContainerStatus, PodStatus};
 
-/// An event about a pod, in Kubernetes' words.
+/// An Event about a pod, in Kubernetes' wording.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodNote {
     pub warning: bool,
@@ -21,7 +21,7 @@ impl PodNote {
     }
 }
 
-/// The notes that a change of status is worth.
+/// The Events to emit for a status change.
 pub fn notes_between(before: Option<&PodStatus>, after: &PodStatus) -> Vec<PodNote> {
     let mut notes = Vec::new();
     for status in statuses(after) {

@@ -15,7 +15,7 @@ use gaggle_sched::state::Key;
 use k8s_openapi::api::core::v1::{Container, Node};
 use std::time::Duration;
 
-/// Starts what should run, restarts what should run again, and winds up what is finished.
+/// Starts and restarts containers as needed, and cleans up a finished pod.
 pub fn carry_on(input: &Input, pod: &PodStanding, draft: &mut Draft) {
     tidy(pod, draft);
     let finished = |standing: &Standing| matches!(&standing.current, Current::Ended(ended) if !restarts(input, &standing.container, ended));
@@ -33,14 +33,14 @@ pub fn carry_on(input: &Input, pod: &PodStanding, draft: &mut Draft) {
     }
     restart_unwell(input, pod, draft);
     let mut starts = Starts { input, pod, draft, volumes: None, needs_sandbox: false };
-    // What is to look into a pod that does not come up must not wait for it.
+    // A debug container must not wait for a pod that fails to start.
     for standing in &pod.ephemeral {
         starts.bring_up(standing);
     }
     if starts.initialise() {
         for standing in &pod.main {
             starts.bring_up(standing);
-            // Who has a hook is to be ready for those after it when that is over.
+            // Later containers wait until this one's hook has finished.
             if has_hook(&standing.container) && starts.is_on_its_way(standing) {
                 break;
             }
@@ -90,7 +90,7 @@ fn restart_delay(input: &Input, crashes: u32) -> Duration {
     delay(if is_fixed { 1 } else { crashes })
 }
 
-/// Removes what a newer one has replaced; the newest that ended is kept for `logs --previous`.
+/// Removes superseded containers. The last one that exited is kept for `logs --previous`.
 fn tidy(pod: &PodStanding, draft: &mut Draft) {
     let mut surplus: Vec<_> = pod.old_sandboxes.clone();
     for standing in pod.all() {
@@ -98,13 +98,13 @@ fn tidy(pod: &PodStanding, draft: &mut Draft) {
         surplus.extend(standing.older.iter().rev().skip(kept).filter(|older| !older.is_running()));
     }
     for observed in surplus {
-        // The memory volumes are the newer one's too.
+        // The newer container shares the memory volumes.
         draft.actions.push(Action::Remove { id: observed.id.clone(), volumes: Vec::new(), is_over: false });
     }
 }
 
-/// A sandbox that ended (the engine was restarted, the desktop rebooted) takes its network with it: what still
-/// runs in it is stopped, and the pod goes on in a new one.
+/// A sandbox that exited (engine restart, reboot) loses its network. Its remaining containers are stopped, and the pod continues
+/// in a new sandbox.
 fn sandbox_is_lost(input: &Input, pod: &PodStanding, draft: &mut Draft) -> bool {
     let mut running = pod.running().peekable();
     match pod.sandbox {
@@ -130,7 +130,7 @@ fn sandbox_is_lost(input: &Input, pod: &PodStanding, draft: &mut Draft) -> bool 
     true
 }
 
-/// Stops containers that fail a probe or their `postStart` hook, or whose image was changed; their end restarts them.
+/// Stops containers that failed a probe or their `postStart` hook, or whose image changed. They restart on exit.
 fn restart_unwell(input: &Input, pod: &PodStanding, draft: &mut Draft) {
     for (container, observed) in pod.running() {
         let hook = input.memory.hook(&container.name, observed.restart_count);
@@ -158,7 +158,7 @@ fn start_sandbox(input: &Input, pod: &PodStanding, draft: &mut Draft) {
         draft.wake(refusal.retry_at());
         return;
     }
-    // A pod that ran before has its sandbox's number in no label any more; the containers' numbers do.
+    // No label holds the previous sandbox's number any more, so use the containers' counts.
     let count = pod.all().map(Standing::next_count).max().unwrap_or_default();
     // Without its volumes a pod does not start at all.
     if let Ok(spec) = spec::volumes(&input.context).and_then(|_| spec::sandbox(&input.context, count)) {
@@ -170,7 +170,7 @@ fn has_hook(container: &Container) -> bool {
     container.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.post_start.is_some())
 }
 
-/// Whether what must have started before the next container has.
+/// Whether a container has started, as later containers require.
 pub fn has_started(input: &Input, standing: &Standing) -> bool {
     let Current::Running { observed, .. } = standing.current else { return false };
     standing.container.startup_probe.is_none()
@@ -196,10 +196,10 @@ struct Starts<'d, 'a> {
 }
 
 impl Starts<'_, '_> {
-    /// Brings the init containers up in order; true once all have done their part.
+    /// Runs the init containers in order; true once none blocks the main containers.
     fn initialise(&mut self) -> bool {
         let pod = self.pod;
-        // Once a main container has been made, those before it have ended well, also if they are gone by now.
+        // If a main container exists, the init containers have succeeded, even if they were removed since.
         let passed = pod.main.iter().any(|main| !main.is_absent());
         for standing in &pod.init {
             let done = match &standing.current {
@@ -226,7 +226,7 @@ impl Starts<'_, '_> {
         true
     }
 
-    /// Everything that has not had its turn waits for the init containers.
+    /// Marks the remaining containers as waiting for the init containers.
     fn not_yet(&mut self) {
         for standing in self.pod.all().filter(|standing| standing.is_absent()) {
             let waiting = Waiting::new("PodInitializing", "");
@@ -241,7 +241,7 @@ impl Starts<'_, '_> {
                 self.wait(standing, Waiting::new("PostStartHookError", why.clone()));
             }
             Current::Starting { .. } => self.wait(standing, Waiting::new("ContainerCreating", "")),
-            // Left behind by a start that did not come to its end.
+            // Left behind by an incomplete start.
             Current::Created(observed) => {
                 self.draft.actions.push(Action::Remove {
                     id: observed.id.clone(),
@@ -259,7 +259,7 @@ impl Starts<'_, '_> {
         }
     }
 
-    /// Whether a container is coming up and nothing has gone wrong with it.
+    /// Whether a container is starting and has not failed.
     fn is_on_its_way(&self, standing: &Standing) -> bool {
         let waiting = self.draft.waiting.get(&standing.container.name);
         waiting.is_some_and(|waiting| waiting.reason == "ContainerCreating")
@@ -272,11 +272,11 @@ impl Starts<'_, '_> {
     fn backing_off(&mut self, standing: &Standing, ended: &Ended) -> bool {
         let name = &standing.container.name;
         let crashes = self.input.memory.crashes_in_a_row(name, ended.restart_count, ended.ran());
-        // The first restart is at once; an end whose time nobody knows is not waited for.
+        // The first restart is immediate, as is one after an exit whose time is unknown.
         let (Some(finished_at), true) = (ended.finished_at(), crashes > 0) else { return false };
         let delay = restart_delay(self.input, crashes);
         let until = after(finished_at, delay);
-        // An end that is still to come says that the clock was set back: how long ago it was is not known then.
+        // An exit time in the future means that the clock was set back, so the elapsed time is unknown.
         if self.input.now >= until || self.input.now < finished_at {
             return false;
         }
@@ -303,7 +303,7 @@ impl Starts<'_, '_> {
         let image = match images::ready(self.input, container, count, self.draft) {
             Ok(image) => image,
             Err(waiting) => {
-                // The image comes while the sandbox starts.
+                // The image is pulled while the sandbox starts.
                 self.needs_sandbox |= waiting.reason == "ContainerCreating";
                 return self.wait(standing, waiting);
             }
@@ -365,7 +365,7 @@ impl Starts<'_, '_> {
         }
     }
 
-    /// Why a container must not start. A pod that has begun, perhaps under an older version, goes on.
+    /// Why a container must not start. A pod that already started, perhaps under an older version, continues.
     fn refusal(&self, container: &Container) -> Option<String> {
         let mut declared = self.pod.init.iter().chain(&self.pod.main);
         let is_ephemeral = self.pod.ephemeral.iter().any(|one| one.container.name == container.name);
@@ -373,7 +373,7 @@ impl Starts<'_, '_> {
             .then(|| spec::refusal(self.input.context.pod, &container.name))?
     }
 
-    /// Whose processes a container is to see, where that is another one's.
+    /// The container whose PID namespace this one joins, if any.
     fn process_namespace(&self, name: &str) -> Result<Option<String>, Waiting> {
         let spec = self.input.context.pod.spec.as_ref();
         let Some(target) = spec.and_then(|spec| spec::process_target(spec, name)) else { return Ok(None) };

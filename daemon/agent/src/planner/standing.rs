@@ -1,4 +1,4 @@
-//! Where each container of a pod stands: what the engine shows, completed by what the status already says.
+//! The state of each container of a pod: the engine's listing, completed from the pod's status.
 
 use super::input::Input;
 use super::memory::{Hook, Memory};
@@ -43,9 +43,9 @@ impl Ended {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Current<'a> {
     Absent,
-    /// Made but not started.
+    /// Created but not started.
     Created(&'a Observed),
-    /// It runs, and what it wants done after its start (`postStart`) is not done yet, or has failed.
+    /// Running, but its `postStart` hook is pending or has failed.
     Starting {
         observed: &'a Observed,
         hook: Hook,
@@ -57,15 +57,15 @@ pub enum Current<'a> {
     Ended(Box<Ended>),
 }
 
-/// Where one container stands.
+/// The state of one container.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Standing<'a> {
     pub container: Cow<'a, Container>,
     pub current: Current<'a>,
-    /// The one before, for `lastState`.
+    /// The previous instance, for `lastState`.
     pub previous: Option<ContainerStateTerminated>,
     pub restart_count: u32,
-    /// Older ones that ended: all but the newest may go.
+    /// Older instances. All but the newest may be removed.
     pub older: Vec<&'a Observed>,
 }
 
@@ -82,7 +82,7 @@ impl Standing<'_> {
     }
 }
 
-/// Where a pod stands.
+/// The state of a pod's containers.
 pub struct PodStanding<'a> {
     pub sandbox: Option<&'a Observed>,
     pub old_sandboxes: Vec<&'a Observed>,
@@ -134,7 +134,7 @@ impl<'a> PodStanding<'a> {
         self.init.iter().chain(&self.main).chain(&self.ephemeral)
     }
 
-    /// Those with processes, whether they count as running or not.
+    /// Containers with live processes, whether or not they count as running.
     pub fn running(&self) -> impl Iterator<Item = (&Container, &'a Observed)> {
         self.all().filter_map(|standing| match standing.current {
             Current::Running { observed, .. } | Current::Starting { observed, .. } => {
@@ -150,7 +150,7 @@ impl<'a> PodStanding<'a> {
     }
 }
 
-/// What a status says of all containers, whatever their part in the pod.
+/// The statuses of all containers, of any kind.
 pub fn statuses(status: &PodStatus) -> impl Iterator<Item = &ContainerStatus> {
     let declared = status.init_container_statuses.iter().chain(&status.container_statuses);
     declared.chain(&status.ephemeral_container_statuses).flatten()
@@ -166,16 +166,16 @@ fn stand<'a>(
     last: Option<&ContainerStatus>,
     memory: &Memory,
 ) -> Standing<'a> {
-    let told = last.and_then(told);
+    let reported = last.and_then(reported_end);
     let newest = found.pop();
     let previous = found.last().and_then(|older| match &older.state {
         RunState::Exited(exit) => Some(terminated(older, exit)),
         _ => None,
     });
     // The status may know of a start that the engine no longer shows.
-    let lost = told.filter(|told| newest.is_none_or(|newest| newest.restart_count < told.restart_count));
+    let lost = reported.filter(|reported| newest.is_none_or(|newest| newest.restart_count < reported.restart_count));
     let current = match (&lost, newest) {
-        (Some(told), _) => Current::Ended(Box::new(told.clone())),
+        (Some(reported), _) => Current::Ended(Box::new(reported.clone())),
         (None, None) => Current::Absent,
         (None, Some(observed)) => match &observed.state {
             RunState::Created => Current::Created(observed),
@@ -213,8 +213,8 @@ fn stand<'a>(
     Standing { container, current, previous, restart_count, older: found }
 }
 
-/// What the status says that ran, as something that ended: if the engine no longer has it, it is over.
-fn told(status: &ContainerStatus) -> Option<Ended> {
+/// The instance that a status reports, as terminated: if the engine no longer has it, it has exited.
+fn reported_end(status: &ContainerStatus) -> Option<Ended> {
     let restart_count = u32::try_from(status.restart_count).unwrap_or_default();
     let ended = |terminated: &ContainerStateTerminated| Ended {
         restart_count,
@@ -235,12 +235,12 @@ fn told(status: &ContainerStatus) -> Option<Ended> {
             started_at: running.started_at.clone(),
             ..Default::default()
         })),
-        // Waiting to be started again: the one before is in `lastState`.
+        // Waiting for a restart: the previous instance is in `lastState`.
         _ => status.last_state.as_ref()?.terminated.as_ref().map(ended),
     }
 }
 
-/// A container's end in Kubernetes' words.
+/// A container's exit as a Kubernetes state.
 fn terminated(observed: &Observed, exit: &Exit) -> ContainerStateTerminated {
     let reason = match exit {
         Exit { error, .. } if !error.is_empty() => "ContainerCannotRun",

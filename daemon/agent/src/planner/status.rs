@@ -18,7 +18,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 pub(crate) const FROZEN: &str = "Frozen";
 pub(crate) const RESIZE_PENDING: &str = "PodResizePending";
 pub(crate) const RESIZE_IN_PROGRESS: &str = "PodResizeInProgress";
-/// The conditions that are the agent's.
+/// The conditions that the agent owns.
 const OWN: [&str; 7] = [
     "PodReadyToStartContainers",
     "Initialized",
@@ -36,7 +36,7 @@ pub fn compose(input: &Input, pod: &PodStanding, draft: &Draft) -> PodStatus {
     let main: Vec<_> = pod.main.iter().map(|standing| container(input, standing, draft)).collect();
     let ephemeral: Vec<_> = pod.ephemeral.iter().map(|standing| ephemeral(input, standing, draft)).collect();
     let (phase, verdict) = phase(input, pod, draft);
-    // Addresses of a pod that has ended are kept as they were: they say where it ran.
+    // A finished pod keeps its addresses, which show where it ran.
     let ips = pod.ips().map(<[String]>::to_vec).filter(|ips| !ips.is_empty() || host_network(input));
     let ips = match ips {
         Some(_) if host_network(input) => input.context.desktop.host_ips.clone(),
@@ -57,8 +57,8 @@ pub fn compose(input: &Input, pod: &PodStanding, draft: &Draft) -> PodStatus {
     }
     let mut conditions =
         conditions::merge(last.or(existing).map(|_| merged_base(existing, last)).as_ref(), own, input.now);
-    // It was to be stopped, and a leader was heard again before it was.
-    conditions.retain(|condition| terminal || disrupted.is_some() || !interruption::tells(condition));
+    // Leader contact resumed before the pod was fenced.
+    conditions.retain(|condition| terminal || disrupted.is_some() || !interruption::is_own_condition(condition));
     let host_ips = &input.context.desktop.host_ips;
     PodStatus {
         conditions: Some(conditions),
@@ -89,11 +89,11 @@ pub fn compose(input: &Input, pod: &PodStanding, draft: &Draft) -> PodStatus {
     }
 }
 
-/// A status with what others have noted of the pod since it was composed.
+/// A status plus the conditions that other writers added since it was composed.
 pub fn with_others(mut status: PodStatus, shown: Option<&PodStatus>) -> PodStatus {
     let noted = shown.and_then(|shown| shown.conditions.as_deref()).unwrap_or_default();
     let conditions = status.conditions.get_or_insert_default();
-    let of_others = |one: &&PodCondition| !OWN.contains(&one.type_.as_str()) && !interruption::tells(one);
+    let of_others = |one: &&PodCondition| !OWN.contains(&one.type_.as_str()) && !interruption::is_own_condition(one);
     for condition in noted.iter().filter(of_others) {
         if conditions.iter().all(|known| known.type_ != condition.type_) {
             conditions.push(condition.clone());
@@ -106,8 +106,7 @@ pub fn with_others(mut status: PodStatus, shown: Option<&PodStatus>) -> PodStatu
     status
 }
 
-/// Conditions of others come from the view; transition times of our own from our newest status, which may be
-/// ahead of it.
+/// Other writers' conditions come from the local replica; our transition times from our latest status, which may be newer.
 fn merged_base(existing: Option<&PodStatus>, last: Option<&PodStatus>) -> PodStatus {
     let of =
         |status: Option<&PodStatus>| status.and_then(|status| status.conditions.clone()).unwrap_or_default();
@@ -150,22 +149,22 @@ fn container(input: &Input, standing: &Standing, draft: &Draft) -> ContainerStat
         name: spec.name.clone(),
         image: spec.image.clone().unwrap_or_default(),
         image_id: match image_id {
-            // It is not known yet, or known from a status, which has told it.
+            // Unknown so far, or taken from a status and so already formatted.
             id if id.is_empty() || id.contains("://") => id.to_owned(),
-            id => input.images.told(id),
+            id => input.images.status_id(id),
         },
         container_id,
         ready,
         started: Some(started),
         restart_count: i32::try_from(standing.restart_count).unwrap_or(i32::MAX),
         state: Some(state),
-        // There is always one, which says nothing where nothing ended: programs look into it without asking.
+        // Always present, if empty: clients read it without checking.
         last_state: Some(last_state.unwrap_or_default()),
         ..ContainerStatus::default()
     }
 }
 
-/// No pod is ready by what was added to look into it, and nothing asks whether that is.
+/// An ephemeral container does not affect the pod's readiness, and has no probes.
 fn ephemeral(input: &Input, standing: &Standing, draft: &Draft) -> ContainerStatus {
     ContainerStatus { ready: false, started: None, ..container(input, standing, draft) }
 }
@@ -175,7 +174,7 @@ fn init_containers<'a>(input: &Input<'a>) -> impl Iterator<Item = &'a str> {
     spec.flat_map(|spec| spec.init_containers.iter().flatten()).map(|container| container.name.as_str())
 }
 
-/// What a container waits for that waits for nothing in particular; `kubectl get pods` counts the init containers by it.
+/// The default waiting reason. `kubectl get pods` uses it to count init containers.
 fn creating(input: &Input) -> &'static str {
     if init_containers(input).next().is_some() { "PodInitializing" } else { "ContainerCreating" }
 }
@@ -204,7 +203,7 @@ fn state(
             let running = ContainerStateRunning { started_at: Some(Time(*started_at)) };
             (ContainerState { running: Some(running), ..Default::default() }, previous)
         }
-        // Between the end and a restart that is under way the end is what there is to see.
+        // Report the exit while a restart is in progress.
         Current::Ended(ended) => match waiting {
             Some(waiting) if waiting.reason != "ContainerCreating" && waiting.reason != "PodInitializing" => {
                 (waits(Some(waiting)), Some(terminated(ended.terminated.clone())))
@@ -223,7 +222,7 @@ pub(super) fn phase(input: &Input, pod: &PodStanding, draft: &Draft) -> (&'stati
         let phase = status.and_then(|status| status.phase.as_deref());
         ["Succeeded", "Failed"].into_iter().find(|terminal| phase == Some(terminal))
     };
-    // Once over, for good; also when somebody else said so.
+    // A terminal phase is final, even if another writer set it.
     if let Some(terminal) =
         known(input.context.pod.status.as_ref()).or_else(|| known(input.memory.status.as_ref()))
     {
@@ -250,7 +249,7 @@ pub(super) fn phase(input: &Input, pod: &PodStanding, draft: &Draft) -> (&'stati
         return ("Failed", Why::default());
     }
     if !pod.main.is_empty() && pod.main.iter().all(over) {
-        // A pod is over when its sidecars are, too.
+        // A pod finishes only once its sidecars have exited.
         let sidecars_run = pod.running().next().is_some();
         return match (sidecars_run, pod.main.iter().any(failed)) {
             (true, _) => ("Running", Why::default()),
@@ -312,7 +311,7 @@ fn own_conditions(
             ready = Condition::not("ReadinessGatesNotReady", message);
         }
     }
-    // What is over loses its sandbox next: said at once, it needs no report of its own.
+    // A finished pod loses its sandbox next. Reporting that now saves a status write.
     let over = phase == "Succeeded" || phase == "Failed";
     let sandboxed = !over && pod.sandbox.is_some_and(|sandbox| sandbox.is_running());
     vec![

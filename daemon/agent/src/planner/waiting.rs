@@ -1,4 +1,4 @@
-//! A pod that nothing may be started of now: its flock has not been heard.
+//! Pods that may start no containers, for lack of leader contact.
 
 use super::draft::{Draft, Waiting};
 use super::input::Input;
@@ -6,11 +6,11 @@ use super::standing::{Current, PodStanding, Standing};
 use super::{ending, running};
 use crate::hold::May;
 
-/// Leaves what runs, or kills it where the pod may run elsewhere by now; starts nothing.
+/// Leaves running containers alone, or kills them if the pod may already run elsewhere. Starts nothing.
 pub fn wait(input: &Input, pod: &PodStanding, draft: &mut Draft) {
     let why = match input.may {
         May::Stop => {
-            // The sandbox runs nothing of the pod's, and keeps its address for when the pod goes on.
+            // The sandbox runs no workload, and keeps the pod's address for when it resumes.
             ending::stop_all(input, pod, draft);
             "this at-most-once pod is stopped because its node lost contact with the leader; see `gaggle status`"
         }

@@ -1,4 +1,4 @@
-//! Whether a pod may have its first start here: the engine has passed its trial, and the pod fits.
+//! Admission before a pod's first start: the engine has passed its trial, and the pod fits.
 
 use super::entry::{Entry, Wanted};
 use super::reports::Report;
@@ -40,7 +40,7 @@ fn is_finished(status: Option<&PodStatus>) -> bool {
     status.and_then(|status| status.phase.as_deref()).is_some_and(is_final_phase)
 }
 
-/// Whether the pod was let in, by this daemon or an earlier one.
+/// Whether this daemon or an earlier one admitted the pod.
 fn is_admitted(entry: &Entry) -> bool {
     let has_status =
         |pod: &Pod| pod.status.as_ref().is_some_and(|status| status.container_statuses.is_some());

@@ -9,7 +9,7 @@ use crate::logs::{self};
 use gaggle_base::pods::{PodRef, Stdio, StreamError};
 
 impl Shell {
-    /// Finds what is asked for among this desktop's pods. Whoever asked may have gone.
+    /// Answers from this node's pods. The caller may have gone.
     pub fn answer(&mut self, question: Question) {
         match question {
             Question::Pods { with_finished, answer } => _ = answer.send(self.tracked(with_finished)),
@@ -56,9 +56,9 @@ impl Shell {
                     let running =
                         interactive::running(entry.pod(), &entry.id, &entry.containers, &container)?;
                     let Running { id, tty, end, listens } = running;
-                    // What is short says all it has to say before anybody is there.
+                    // A short-lived process writes all its output before a client attaches.
                     let replays = entry.joined.insert(container, id.clone()).as_ref() != Some(&id) && listens;
-                    // Whether there is a terminal was decided when the container was made.
+                    // The TTY setting was fixed when the container was created.
                     Ok((id, Attachment { stdio: Stdio { tty, ..stdio }, end, replays }))
                 });
                 let _ = answer.send(found);
@@ -73,7 +73,7 @@ impl Shell {
         }
     }
 
-    /// The pod, if it is this desktop's and the engine answers.
+    /// The pod's entry, if it is on this node and the engine is reachable.
     fn entry_for(&mut self, pod: &PodRef) -> Result<&mut Entry, StreamError> {
         let missing = || StreamError::NotFound(format!("pod \"{}\" is not on this node", pod.name));
         let entry = self.entries.get_mut(&pod.uid).ok_or_else(missing)?;

@@ -1,4 +1,4 @@
-//! Beginning what is done with containers that run: their `postStart` hooks, and then their probes.
+//! Launch of running containers' `postStart` hooks, and then of their probes.
 
 use super::reports::Report;
 use super::state::Shell;
@@ -20,7 +20,7 @@ impl Shell {
         let next = entry.containers.values().filter_map(|observed| {
             let Role::Container(name) = &observed.role else { return None };
             let is_next = entry.memory.hook(name, observed.restart_count) == Some(&Hook::Next);
-            // One that is to end has no use for it any more.
+            // A container that is stopping needs neither.
             let stays = observed.is_running() && !entry.memory.is_stopping(&observed.id, false);
             (is_next && stays).then(|| (observed.id.clone(), name.clone(), observed.restart_count))
         });
@@ -58,7 +58,7 @@ impl Shell {
         }
     }
 
-    /// A container of a pod that is wanted, while there is an engine.
+    /// The target of a probe or hook, if the pod is wanted and the engine is connected.
     pub fn subject(&self, uid: &str, id: &str) -> Option<Subject> {
         let (entry, linked) = (self.entries.get(uid)?, self.linked.as_ref()?);
         let Role::Container(name) = &entry.containers.get(id)?.role else { return None };

@@ -35,7 +35,7 @@ fn permitted(pod: Arc<Pod>) -> Result<(Arc<Pod>, Vec<Violation>), Violation> {
     if check_pod(&pod).is_ok() {
         return Ok((pod, Vec::new()));
     }
-    // A refused `kubectl debug` must not end the pod that it was to look into.
+    // A refused `kubectl debug` must not terminate its target pod.
     let mut kept = Pod::clone(&pod);
     let ephemeral = kept.spec.as_mut().and_then(|spec| spec.ephemeral_containers.take());
     check_pod(&kept)?;

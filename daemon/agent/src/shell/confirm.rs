@@ -1,4 +1,4 @@
-//! The loop's part of the hold: noticing that identities must stop, and asking the group whether the view is true.
+//! The loop's part of fencing: detecting the timeout, and confirming that the local replica is current.
 
 use super::entry::Entry;
 use super::state::{Confirmed, Shell};
@@ -9,13 +9,13 @@ use gaggle_base::boottime::boottime_ms;
 use gaggle_sched::state::Txn;
 use std::time::Duration;
 
-/// While identities are here, or the group is yet to be heard, the loop looks this often: that time has passed is
-/// told by nobody, and a desktop that wakes up must notice before it does anything else.
+/// Poll interval while at-most-once pods are here or the group has not been reached. No event signals the timeout, and a node
+/// that resumes from suspend must check it before anything else.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// A question that failed is asked again after this.
+/// Retry delay after a failed confirmation.
 const ASK_AGAIN_MS: u64 = 1_000;
 
-/// The answer to a question, if one is asked.
+/// The result of the pending confirmation, if any.
 pub async fn answer(confirming: &mut Option<BoxFuture<'static, Confirmed>>) -> Confirmed {
     match confirming {
         Some(question) => question.await,
@@ -24,7 +24,7 @@ pub async fn answer(confirming: &mut Option<BoxFuture<'static, Confirmed>>) -> C
 }
 
 impl Shell {
-    /// The uids of the identities that are, or should be, here.
+    /// The uids of the at-most-once pods that are, or should be, here.
     pub fn singles(&self) -> Vec<String> {
         let is_single = |uid: &&String| self.entries.get(*uid).is_some_and(Entry::is_single);
         self.single_candidates.iter().filter(is_single).cloned().collect()
@@ -35,11 +35,11 @@ impl Shell {
         if watchful { LOOK_EVERY } else { idle }
     }
 
-    /// First of all in every round: whether identities may still run.
+    /// Checks whether at-most-once pods may still run. Comes first in every iteration.
     pub fn heed_the_hold(&mut self) {
         let now_ms = boottime_ms();
         let singles = self.singles();
-        // Without identities the loop sleeps for long, and nothing rests on it.
+        // Without at-most-once pods, long sleeps are normal and harmless.
         let slept = slept(self.looked_ms, now_ms) && self.had_singles;
         (self.looked_ms, self.had_singles) = (now_ms, !singles.is_empty());
         let over = self.inputs.hold.is_over() || slept;
@@ -79,7 +79,7 @@ impl Shell {
         self.confirming = None;
         let Some(revision) = revision else { return };
         if self.inputs.view.revision() < revision {
-            // The view is on its way there; it is asked again.
+            // The local replica is still catching up; retry later.
             return;
         }
         let first = !self.inputs.hold.was_confirmed();

@@ -1,4 +1,4 @@
-//! What is done to a pod beside its plan: freezing it for the node's owner, and clearing it away after an eviction.
+//! Operations outside a pod's plan: freezing it for the node's owner, and cleanup after an eviction.
 
 use super::reports::{Change, Report};
 use super::resize::{RETRY, set_condition};
@@ -21,7 +21,7 @@ const MOVE_WITHIN: SignedDuration = SignedDuration::from_secs(10);
 const LOGS_WITHIN: SignedDuration = SignedDuration::from_secs(5);
 
 impl Shell {
-    /// Takes in whether the owner wants the node back.
+    /// Applies a change in whether the owner wants the node back.
     pub(super) fn follow_owner(&mut self) {
         let is_wanted = *self.inputs.frozen.borrow();
         self.frozen_since = is_wanted.then(|| self.frozen_since.unwrap_or_else(Timestamp::now));
@@ -71,7 +71,7 @@ impl Shell {
         if let Some(from) = from.filter(|from| *from > now) {
             plan.wake(from);
         }
-        // A pod that is to end needs the CPU for that.
+        // A terminating pod needs CPU time to exit.
         let is_ending = plan.ending_since.is_some() || pod.metadata.deletion_timestamp.is_some();
         let control = &mut entry.control;
         control.is_held = from.is_some_and(|from| from <= now) && !is_ending;
@@ -119,7 +119,7 @@ impl Shell {
         self.dirty.insert(uid);
     }
 
-    /// Ends a pod; of a finished one it removes the containers.
+    /// Terminates a pod, or removes the containers of a finished one.
     pub(super) fn evict(&mut self, uid: String, eviction: Eviction) {
         let Some(entry) = self.entries.get_mut(&uid) else { return };
         let own = || entry.containers.values().filter(|observed| observed.role != Role::Sandbox);

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// A pod as the view has it.
+/// A pod as stored in the local replica.
 #[derive(Clone)]
 pub struct Wanted {
     pub object: Arc<Object>,
@@ -27,34 +27,34 @@ pub struct Wanted {
 
 pub struct Entry {
     pub id: PodId,
-    /// `None`: only its containers say that it was here.
+    /// `None` if the pod is known only from its containers.
     pub wanted: Option<Wanted>,
-    /// The newest binding that was obeyed.
+    /// The newest fencing token accepted.
     pub attempt: Attempt,
     pub containers: BTreeMap<String, Observed>,
-    /// By name, the container whose own process a client has joined last: what it said before was told then.
+    /// By name, the container that a client last attached to. Its earlier output was replayed then.
     pub joined: BTreeMap<String, String>,
     pub memory: Memory,
-    /// A task is at work on its containers.
+    /// A task is operating on its containers.
     pub busy: bool,
-    /// Containers whose end is being looked into.
+    /// Containers whose exit is being inspected.
     pub concluding: BTreeSet<String>,
     pub wake_at: Option<Timestamp>,
-    /// Nothing of it is left here: its object is to go.
+    /// The pod is fully removed here, so its object can be deleted.
     pub forgotten: bool,
-    /// A status (or the deletion) is under way to the group.
+    /// A status write or the deletion is in flight.
     pub flying: bool,
     pub refusals: u32,
     pub retry_at: Option<Instant>,
-    /// Which group's view it was wanted by.
+    /// The group whose replica assigned the pod.
     pub of_group: Option<String>,
-    /// That group yielded: what it was there, and until when the new one is waited for.
+    /// After that group merged into another: the pod's old object, and the deadline for the offer.
     pub offered: Option<(Arc<Object>, Timestamp)>,
-    /// A stop failed: another is not tried sooner.
+    /// The earliest retry after a failed stop.
     pub stop_after: Option<Instant>,
-    /// When its tokens are to be written anew; `None`: not known yet.
+    /// When to renew its tokens; `None` if not known yet.
     pub renew_at: Option<Timestamp>,
-    /// What its volumes' files hold may have changed since they were written.
+    /// Its volumes' files may be stale.
     pub outdated: bool,
     pub upkeep: Arc<Upkeep>,
     pub volumes: VolumeState,
@@ -90,18 +90,18 @@ impl Entry {
         }
     }
 
-    /// The pod as the view has it.
+    /// The pod as stored in the local replica.
     pub fn pod(&self) -> Option<&Pod> {
         self.wanted.as_ref().map(|wanted| wanted.pod.as_ref())
     }
 
-    /// Whether at most one of the pod may run in the whole flock.
+    /// Whether this is an at-most-once pod.
     pub fn is_single(&self) -> bool {
         self.containers.values().any(|observed| observed.single)
             || self.wanted.as_ref().is_some_and(|wanted| is_single(&wanted.pod))
     }
 
-    /// Whether something that failed is not to be tried again yet.
+    /// Whether a failed operation is still backing off.
     pub fn is_resting(&self) -> bool {
         self.retry_at.is_some_and(|at| Instant::now() < at)
     }
@@ -125,7 +125,7 @@ pub struct Control {
     pub eviction: Option<Eviction>,
     /// When the containers of the finished pod are removed, to free the disk or to erase Secrets.
     pub reclaim_at: Option<Timestamp>,
-    /// When to look whether the finished pod's containers may go for the Secrets in them.
+    /// When to check whether the finished pod's containers can be removed to erase their Secrets.
     pub secrets_check_at: Option<Timestamp>,
 }
 

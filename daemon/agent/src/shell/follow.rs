@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Shell {
-    /// Takes in what changed in the view since the last look.
+    /// Applies the local replica's changes since the last call.
     pub fn follow(&mut self) {
         let changes = self.seen.map(|seen| self.inputs.view.changes_after(seen));
         let Some(Ok(changes)) = changes else { return self.follow_all() };
@@ -59,7 +59,7 @@ impl Shell {
                 self.dirty.extend(users.map(|(uid, _)| uid.clone()));
                 look |= self.gate.is_some();
             } else if *resource == accounts {
-                // Another one of the name has other tokens.
+                // A recreated account of the same name has different tokens.
                 for (uid, entry) in &mut self.entries {
                     if entry.id.namespace == change.key.namespace {
                         entry.renew_at = None;
@@ -73,7 +73,7 @@ impl Shell {
         }
     }
 
-    /// A view that follows no group, or has not caught up with it yet, may have lost what is still wanted; on a desktop that has left, nothing is.
+    /// A replica that follows no group, or lags behind it, may lack wanted pods. On a node that has left, no pod is wanted.
     pub fn knows_all_wanted(&self) -> bool {
         let told = *self.inputs.current.borrow() && self.inputs.hold.was_confirmed();
         told || self.inputs.left.is_cancelled()
@@ -91,19 +91,19 @@ impl Shell {
     pub fn follow_all(&mut self) {
         self.seen = Some(self.inputs.view.seen());
         self.look();
-        // What has changed is not known: anything may have.
+        // The changes are unknown, so assume that everything changed.
         self.entries.values_mut().for_each(|entry| entry.outdated = true);
         self.dirty.extend(self.entries.keys().cloned());
     }
 
-    /// The entry's own copy of an unchanged pod. It is decoded already, and the view's may not be.
+    /// The entry's own copy of an unchanged pod. It is already decoded, and the replica's may not be.
     fn known_copy(&self, object: &Object, group: Option<&String>) -> Option<Arc<Object>> {
         let entry = self.entries.get(object.uid()).filter(|entry| entry.of_group.as_ref() == group)?;
         let known = &entry.wanted.as_ref()?.object;
         (known.revision() == object.revision()).then(|| known.clone())
     }
 
-    /// Brings the entries in line with the pods that the view has on this node.
+    /// Reconciles the entries with this node's pods in the local replica.
     fn look(&mut self) {
         let node = self.inputs.owner.node.clone();
         let (objects, addresses, group) = self.inputs.view.read(|store| {
@@ -143,7 +143,7 @@ impl Shell {
             entry.offered = None;
             if !same {
                 entry.attempt = attempt;
-                // Its volumes may tell of its own labels and annotations.
+                // Its volumes may expose its labels and annotations.
                 let told = |pod: &Pod| (pod.metadata.labels.clone(), pod.metadata.annotations.clone());
                 entry.outdated |= entry.wanted.as_ref().is_none_or(|wanted| told(&wanted.pod) != told(&pod));
                 self.single_candidates.extend(is_single(&pod).then(|| id.uid.clone()));

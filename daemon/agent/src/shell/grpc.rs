@@ -1,5 +1,5 @@
-//! One question of gRPC's health protocol: is this service serving?
-//! (<https://github.com/grpc/grpc/blob/master/doc/health-checking.md>, over HTTP/2 without TLS, as Kubernetes asks it.)
+//! The gRPC health check, over HTTP/2 without TLS as in Kubernetes
+//! (<https://github.com/grpc/grpc/blob/master/doc/health-checking.md>).
 
 use super::subject::{KUBERNETES, Subject, authority, connect};
 use axum::body::{Body, HttpBody};
@@ -16,14 +16,14 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// An answer is a few bytes long; who sends more has not understood the question.
+/// A valid response is only a few bytes long.
 const ANSWER_BYTES: usize = 4096;
 
-/// The protocol's names of what a service may be, by their numbers.
+/// Serving statuses, by number.
 const STATUSES: [&str; 4] = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
 const SERVING: usize = 1;
 
-/// gRPC's names of how a call went, by their numbers.
+/// gRPC status codes, by number.
 const CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -44,7 +44,7 @@ const CODES: [&str; 17] = [
     "Unauthenticated",
 ];
 
-/// Asks, or says in Kubernetes' words why the service is not well.
+/// Runs the check. Errors use Kubernetes' wording.
 pub async fn check(subject: &Subject, action: &GRPCAction, within: Duration) -> Result<(), String> {
     let port = u16::try_from(action.port).map_err(|_| format!("invalid port number: {}", action.port))?;
     let place = authority(&subject.address, port);
@@ -66,7 +66,7 @@ pub async fn check(subject: &Subject, action: &GRPCAction, within: Duration) -> 
     }
 }
 
-/// What a call came to.
+/// The result of a call.
 struct Answer {
     /// One of `CODES`.
     code: &'static str,
@@ -100,7 +100,7 @@ async fn call(stream: TcpStream, place: &str, service: &str) -> Result<Answer, S
     let said = |error: hyper::Error| failed(&error.to_string());
     let (mut sender, connection) =
         http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.map_err(said)?;
-    // It ends with this call, whatever comes of it.
+    // The connection task ends with this call.
     let mut tasks = JoinSet::new();
     tasks.spawn(connection);
     let request = Request::post(format!("http://{place}/grpc.health.v1.Health/Check"))
@@ -118,7 +118,7 @@ async fn call(stream: TcpStream, place: &str, service: &str) -> Result<Answer, S
     }
     let (head, incoming) = response.into_parts();
     let (body, trailers) = read(incoming).await?;
-    // Where there is no message, the head has all.
+    // A response without a message has its status in the headers.
     let last = if trailers.contains_key("grpc-status") { &trailers } else { &head.headers };
     let text = |name: &str| last.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let code =
@@ -140,7 +140,7 @@ async fn read(mut incoming: Incoming) -> Result<(Vec<u8>, HeaderMap), String> {
     Ok((body, trailers))
 }
 
-/// gRPC's head of a message, which is not compressed, and the message: the service's name in its first field.
+/// An uncompressed gRPC frame whose message has the service name as its first field.
 fn question(service: &str) -> Vec<u8> {
     const NAME: u8 = 1 << 3 | 2;
     let mut message = Vec::new();
@@ -160,7 +160,7 @@ fn question(service: &str) -> Vec<u8> {
     framed
 }
 
-/// The number in the answer's first field; one that is not there is 0. `None`: this is no such answer.
+/// The response's first field, 0 if absent. `None` if the response is malformed.
 fn status(framed: &[u8]) -> Option<usize> {
     const STATUS: u8 = 1 << 3;
     let (head, message) = framed.split_at_checked(5)?;

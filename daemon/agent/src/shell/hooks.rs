@@ -1,14 +1,14 @@
-//! What a container wants done right after its start and right before its end (`lifecycle`).
+//! The `postStart` and `preStop` hooks (Kubernetes, "Container Lifecycle Hooks").
 //!
-//! It must never decide what follows from a failure. (Kubernetes, "Container Lifecycle Hooks".)
+//! The caller decides what follows from a failure.
 
 use super::http::Get;
 use super::subject::{Failed, Subject};
 use k8s_openapi::api::core::v1::{HTTPGetAction, LifecycleHandler};
 use std::time::Duration;
 
-/// Runs a hook to its end, for which it has all the time that it takes: whoever has less gives it up. An error has
-/// Kubernetes' words, with what a command has written, and so is for the pod's status alone.
+/// Runs a hook to completion; the caller applies any timeout. An error uses Kubernetes' wording and includes the command's
+/// output, so it belongs only in the pod's status.
 pub async fn run(subject: &Subject, handler: &LifecycleHandler) -> Result<(), String> {
     let pod = &subject.pod;
     let whose = format!(
@@ -31,11 +31,11 @@ pub async fn run(subject: &Subject, handler: &LifecycleHandler) -> Result<(), St
         tokio::time::sleep(Duration::from_secs(u64::try_from(sleep.seconds).unwrap_or_default())).await;
         return Ok(());
     }
-    // Kubernetes takes a `tcpSocket` here, and fails when it is to be used.
+    // Kubernetes accepts a `tcpSocket` here, and fails at run time.
     Err("Cannot run handler: invalid handler: a hook must be exec, httpGet or sleep".to_owned())
 }
 
-/// Whatever is answered is well: it is told, not asked.
+/// Any response counts as success.
 async fn get(subject: &Subject, action: &HTTPGetAction) -> Result<(), String> {
     Get::new(subject, action, "lifecycle")?.send().await.map(drop)
 }

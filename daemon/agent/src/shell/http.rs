@@ -1,4 +1,4 @@
-//! One GET as a manifest describes it (`httpGet`), for probes and hooks.
+//! The `httpGet` action of probes and hooks.
 
 use super::subject::{KUBERNETES, Subject, authority, connect};
 use axum::body::Body;
@@ -13,9 +13,9 @@ use std::fmt;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 
-/// How much of an answer is read behind its head, as Kubernetes does: who sends more is hung up on.
+/// How much of a response body is read before closing, as in Kubernetes.
 const BODY_BYTES: usize = 10 << 10;
-/// How often a server may send us elsewhere on the same host.
+/// The limit on same-host redirects.
 const REDIRECTS: usize = 10;
 
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct Get {
 }
 
 impl Get {
-    /// `purpose`: what the server is told of who asks, `probe` or `lifecycle`.
+    /// `purpose` goes into the User-Agent: `probe` or `lifecycle`.
     pub fn new(subject: &Subject, action: &HTTPGetAction, purpose: &str) -> Result<Self, String> {
         let place = Place {
             tls: action.scheme.as_deref().is_some_and(|scheme| scheme.eq_ignore_ascii_case("https")),
@@ -52,8 +52,7 @@ impl Get {
         Ok(Self { place, headers })
     }
 
-    /// The status of the answer. Who sends us elsewhere on the same host is followed, as a browser would; what another host
-    /// would say is not asked.
+    /// The response status. Redirects are followed only on the same host.
     pub async fn send(&self) -> Result<StatusCode, String> {
         let mut place = self.place.clone();
         for _ in 0..REDIRECTS {
@@ -66,7 +65,7 @@ impl Get {
         Err(self.failed(&format!("stopped after {REDIRECTS} redirects")))
     }
 
-    /// An error in Kubernetes' words.
+    /// An error in Kubernetes' wording.
     pub fn failed(&self, why: &str) -> String {
         format!("Get \"{}\": {why}", self.place)
     }
@@ -89,12 +88,12 @@ impl Get {
     ) -> Result<(StatusCode, Option<String>), String> {
         let said = |error: hyper::Error| error.to_string();
         let (mut sender, connection) = http1::Builder::new()
-            // As Go writes the names: some servers know no others.
+            // Header case as in Go: some servers accept no other.
             .title_case_headers(true)
             .handshake(TokioIo::new(stream))
             .await
             .map_err(said)?;
-        // It ends with this call, whatever comes of it.
+        // The connection task ends with this call.
         let mut tasks = JoinSet::new();
         tasks.spawn(connection);
         let mut request =
@@ -105,7 +104,7 @@ impl Get {
             request.headers_mut().insert(HOST, host.map_err(|error| error.to_string())?);
         }
         let (head, body) = sender.send_request(request).await.map_err(said)?.into_parts();
-        // A server is not to be told that nobody wanted its answer.
+        // Read the body, so that the server sees no reset.
         let _ = axum::body::to_bytes(Body::new(body), BODY_BYTES).await;
         let location = head.headers.get(LOCATION).and_then(|location| location.to_str().ok());
         Ok((head.status, location.map(str::to_owned)))
@@ -122,12 +121,12 @@ struct Place {
     tls: bool,
     host: String,
     port: u16,
-    /// With the query, and a slash at its beginning.
+    /// With the query and a leading slash.
     path: String,
 }
 
 impl Place {
-    /// Where a `Location` leads from here; `None` if that cannot be said.
+    /// Resolves a `Location` header; `None` if it cannot be parsed.
     fn follow(&self, location: &str) -> Option<Self> {
         match location.split_once("://") {
             Some(("http", rest)) => return Self::at(false, rest),
@@ -164,10 +163,10 @@ impl fmt::Display for Place {
     }
 }
 
-/// What a path and a query may hold as it is; `%`, because who has escaped something has done so already.
+/// Characters left unescaped in a path or query. Includes `%`, since the input may already be escaped.
 const PLAIN: &[u8] = b"-._~!$&'()*+,;=:@/?%";
 
-/// A path as a request can have it: with a slash at its beginning, without a fragment, and escaped.
+/// A request path: with a leading slash, without a fragment, and escaped.
 fn sendable(path: &str) -> String {
     let path = path.split('#').next().unwrap_or_default();
     let mut sent = if path.starts_with('/') { String::new() } else { "/".to_owned() };

@@ -1,4 +1,4 @@
-//! Taking in what tasks and the engine tell: state changes only, nothing is begun but looks at the engine.
+//! Handlers for task reports and engine events. They only change state and start engine queries.
 
 use super::engine_run::EngineRun;
 use super::entry::Entry;
@@ -21,13 +21,13 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// After a kill that failed: what may run elsewhere by now cannot wait.
+/// Retry delay after a failed kill. It is short, because the pod may already run elsewhere.
 const KILL_AGAIN_AFTER: Duration = Duration::from_millis(500);
-/// After a removal that failed.
+/// Retry delay after a failed removal.
 const REMOVE_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 impl Shell {
-    /// Starts looking for the engine.
+    /// Starts connecting to the engine.
     pub fn link(&mut self) {
         self.tasks.spawn(link::link(
             self.inputs.connector.clone(),
@@ -87,7 +87,7 @@ impl Shell {
             let problem = Some(error.to_string());
             std::mem::replace(&mut state.problem, problem.clone()) != problem
         });
-        // It is looked for until it is found; said once.
+        // The connection is retried indefinitely, so log only once.
         if news {
             tracing::warn!(%error, "no pods can run here now");
         }
@@ -110,7 +110,7 @@ impl Shell {
             .entry(uid.clone())
             .or_insert_with(|| Entry::new(observed.pod.clone(), Timestamp::now()));
         entry.attempt = entry.attempt.max(observed.attempt);
-        // Its start or its end may have been told of by an event, or an answer, that was lost with the connection.
+        // The event or reply for its start or exit may have been lost with the connection.
         match observed.state {
             RunState::Created => {}
             RunState::Running { .. } => entry.memory.started(&observed),
@@ -163,7 +163,7 @@ impl Shell {
         }
     }
 
-    /// A container that only its events tell of, as its labels describe it.
+    /// Registers a container that is known only from its events, using its labels.
     fn known(&mut self, id: &str, labels: BTreeMap<String, String>, state: RunState) -> bool {
         if !self.pod_of.contains_key(id) {
             let found = Found { id: id.to_owned(), labels, image_id: String::new(), state, ips: Vec::new() };
@@ -250,14 +250,14 @@ impl Shell {
         self.leave_alone(id);
     }
 
-    /// Ends what is done with a container that does not run any more.
+    /// Cancels the probes and hooks of a container that has stopped.
     fn leave_alone(&mut self, id: &str) {
         for task in [self.probes.remove(id), self.hooks.remove(id)].into_iter().flatten() {
             task.abort();
         }
     }
 
-    /// Hooks go on while the engine is away; their containers may not have.
+    /// Hooks outlive a lost engine connection, but their containers may not.
     fn end_hooks_without_container(&mut self) {
         self.hooks.retain(|id, hook| {
             let entry = self.pod_of.get(id).and_then(|uid| self.entries.get(uid));
@@ -274,7 +274,7 @@ impl Shell {
             Report::Linked(listing) => self.linked(*listing),
             Report::Unreachable(error) => self.unlinked(&error),
             Report::Silent { engine, error } => {
-                // Not one that was given up for another meanwhile.
+                // Ignore a connection that has since been replaced.
                 if self.linked.as_ref().is_some_and(|linked| Arc::ptr_eq(&linked.engine, &engine)) {
                     self.event(Some(Err(error)));
                 }
@@ -370,7 +370,7 @@ impl Shell {
     fn created(&mut self, mut observed: Observed, image: &str) {
         observed.image_id = self.images.find(image).unwrap_or_default().to_owned();
         if let Some(known) = self.container(&observed.id) {
-            // Its events were faster.
+            // Its events arrived first.
             known.image_id = observed.image_id;
         } else {
             self.observe(observed);
@@ -384,7 +384,7 @@ impl Shell {
         entry.concluding.remove(id);
         if let Some(observed) = entry.containers.get_mut(id) {
             entry.memory.ended(observed);
-            // Docker may have been listed meanwhile, and have known better.
+            // A listing in the meantime may have shown the OOM kill.
             exit.oom_killed |= matches!(&observed.state, RunState::Exited(listed) if listed.oom_killed);
             observed.state = RunState::Exited(exit);
             observed.message = message;
@@ -399,12 +399,12 @@ impl Shell {
             return;
         };
         let failure = result.err();
-        // The container may have ended before it.
+        // The container may have exited before the hook.
         if entry.memory.hook(name, *restart_count).is_some() {
             entry.memory.set_hook(name, *restart_count, failure.clone().map(Hook::Failed));
         }
         if failure.is_some() {
-            // What it has said may be secret, and more people read events than pods.
+            // The hook's output may be secret, and more users can read Events than pods.
             let note = PodNote::warning("FailedPostStartHook", "PostStartHook failed");
             let note = note_for(&entry.id, note);
             self.note(note);

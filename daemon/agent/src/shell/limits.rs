@@ -1,12 +1,11 @@
-//! How much the engine is asked to do at once, and what goes first. It must never know what the work is for.
+//! Concurrency limits and priorities for engine calls, independent of their purpose.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{AcquireError, Semaphore, SemaphorePermit, watch};
 use tokio::time::Instant;
 
-/// How many containers are created and started at once. An engine does not get faster beyond it (measured: four
-/// to five in flight give its best rate), and every one more makes each of them slower.
+/// Concurrent container starts. Engine throughput peaks at four to five (measured), and more only slow each one down.
 const STARTS_AT_ONCE: usize = 5;
 
 /// A start that takes this long shows a node under pressure, be it short of CPU, memory or disk. It halves the limit.
@@ -16,10 +15,10 @@ const QUICK_START: Duration = Duration::from_millis(2500);
 /// So does this long without the end of any start, since one that hangs must not hold up all others.
 const STALLED_AFTER: Duration = Duration::from_secs(30);
 
-/// Removals give way to starts, which somebody waits for.
+/// Removals yield to starts, which users wait for.
 const REMOVALS_AT_ONCE: usize = 2;
 
-/// What tasks share, so that the engine and the disk are not overrun.
+/// Shared by tasks, so that the engine and the disk are not overloaded.
 pub struct Limits {
     starts: Semaphore,
     pace: Mutex<Pace>,
@@ -39,7 +38,7 @@ struct Pace {
 pub struct Start<'a> {
     limits: &'a Limits,
     permit: Option<SemaphorePermit<'a>>,
-    /// `None` if it was not used.
+    /// `None` if the permit was not used.
     began: Option<Instant>,
 }
 
@@ -107,12 +106,11 @@ impl Limits {
         self.start().await
     }
 
-    /// Before a sandbox: pods that are begun come first, so that of many some are done soon, and few sandboxes
-    /// stand idle.
+    /// Before a sandbox. Pods that already have one come first, so that some finish early and few sandboxes sit idle.
     pub async fn sandbox(&self) -> Result<Start<'_>, AcquireError> {
         let mut waiting = self.waiting.subscribe();
         loop {
-            // The sender is our own, so it is there.
+            // `self` owns the sender, so this cannot fail.
             let _ = waiting.wait_for(|containers| *containers == 0).await;
             let mut start = self.start().await?;
             if *self.waiting.borrow() == 0 {
@@ -127,7 +125,7 @@ impl Limits {
     }
 }
 
-/// One that waits, for as long as this lives.
+/// Counts one waiting container until dropped.
 struct Waiting<'w>(&'w watch::Sender<usize>);
 
 impl<'w> Waiting<'w> {

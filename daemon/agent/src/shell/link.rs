@@ -1,4 +1,4 @@
-//! Finding the engine, and finding out what it has: tried again until it answers.
+//! Connection to the engine and its initial listing, retried until it responds.
 
 use super::reports::{Listing, Report};
 use super::work::Executor;
@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 /// Makes a connection to the engine.
 pub type Connector = Arc<dyn Fn() -> BoxFuture<'static, Result<Arc<dyn Engine>, EngineError>> + Send + Sync>;
 
-/// An engine restarts in about a second; one that is not installed is not asked more often than this.
+/// An engine restarts in about a second. The upper bound limits polling of one that is not installed.
 const FIRST_WAIT: Duration = Duration::from_millis(200);
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 

@@ -68,13 +68,13 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// Reports of tasks that wait for the loop; a full queue slows the tasks down.
+/// Capacity of the report queue. A full queue applies backpressure to tasks.
 const REPORTS_WAITING: usize = 256;
 
-/// How many reports and events are taken in before plans are made.
+/// How many reports and events are handled before planning.
 const INPUTS_AT_ONCE: usize = 64;
 
-/// When nothing is due, what is planned is looked at again after this.
+/// The loop's sleep when nothing is due.
 const IDLE: Duration = Duration::from_secs(60);
 
 /// The task's pod would wait for a report for ever. A new agent starts from what Docker shows.
@@ -163,7 +163,7 @@ impl Shell {
                 () = tokio::time::sleep(wake) => shell.woken(),
             }
         }
-        // Containers go on without us; what was begun is found again by its labels.
+        // Containers keep running. The next agent finds them by their labels.
         shell.tasks.shutdown().await;
     }
 
@@ -226,8 +226,7 @@ impl Shell {
         self.entries.values().filter_map(planned).min().unwrap_or(longest).min(longest)
     }
 
-    /// Plans for the wall clock: once that was set back, what seems far off may have been due long ago, so it is
-    /// planned again, which is cheap.
+    /// Plans use the wall clock. If it was set back, a distant deadline may be overdue, so plan again, which is cheap.
     fn woken(&mut self) {
         if self.over {
             // A kill that failed is tried again.

@@ -25,7 +25,7 @@ fn address_of(labels: &BTreeMap<String, String>) -> Option<Ipv4Addr> {
 }
 
 impl Shell {
-    /// The desktop as a pod sees it. A sandbox that is on Docker's bridge stays there, without Services.
+    /// The node as a pod sees it. A sandbox that is on Docker's bridge stays there, without Services.
     pub(super) fn desktop_for(&self, pod: &Pod, sandbox_ips: &[String]) -> Desktop {
         let mut desktop = self.desktop.clone();
         let Some(subnet) = self.inputs.network.as_ref().and_then(|network| *network.subnet().borrow()) else {
@@ -46,7 +46,7 @@ impl Shell {
     }
 }
 
-/// Merges the desktop's current resolver settings into the containers that are about to start.
+/// Merges the node's current resolver settings into the containers that are about to start.
 pub fn complete_resolvers(actions: &mut [Action], pod: &Pod, desktop: &Desktop) {
     for action in actions {
         let spec: &mut ContainerSpec = match action {
@@ -83,7 +83,7 @@ impl Executor {
         Ok(Some(Reservation(network.clone(), address)))
     }
 
-    /// Attaches a running sandbox that has an address. One that cannot be attached is stopped, and so made anew.
+    /// Attaches a running sandbox that has an address. On failure it is stopped, and so recreated.
     pub(super) async fn attach(
         &self,
         id: &str,

@@ -22,7 +22,7 @@ pub fn is_placeholder(id: &str) -> bool {
     id.starts_with(PLACEHOLDER)
 }
 
-/// What the engine calls the container that has a sandbox's namespaces.
+/// The engine's name for the container that holds a sandbox's namespaces.
 pub fn holder(sandbox: &str) -> &str {
     sandbox.strip_prefix(PLACEHOLDER).unwrap_or(sandbox)
 }
@@ -31,10 +31,10 @@ pub fn placeholder_of(container: &Observed) -> String {
     format!("{PLACEHOLDER}{}", container_name(&container.pod, &container.role, container.restart_count))
 }
 
-/// What the engine cannot tell later, kept as an empty file in the pod's directory.
+/// A fact that the engine cannot report later, saved as an empty file in the pod's directory.
 #[derive(Clone, Copy)]
 pub enum Mark {
-    /// The container ended while the engine went on.
+    /// The container exited while the engine kept running.
     Ended,
     /// It was stopped from outside, lost its network, or never got it. If the pod goes on, it gets a real sandbox.
     Lost,

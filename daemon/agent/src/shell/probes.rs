@@ -1,6 +1,6 @@
-//! Asking containers how they are: startup, readiness and liveness probes, by command, HTTP, TCP or gRPC.
+//! Startup, readiness and liveness probes, by command, HTTP, TCP or gRPC.
 //!
-//! One task a container; it must never decide what follows from an answer.
+//! One task runs per container. The planner decides what follows from a result.
 
 use super::grpc;
 use super::http::Get;
@@ -19,7 +19,7 @@ pub fn wanted(container: &Container) -> bool {
         || container.liveness_probe.is_some()
 }
 
-/// One probe's run of answers.
+/// A probe's consecutive results.
 struct Run<'p> {
     kind: &'static str,
     probe: &'p Probe,
@@ -39,7 +39,7 @@ impl<'p> Run<'p> {
         of.and_then(|of| u32::try_from(of).ok()).filter(|of| *of > 0).unwrap_or(default)
     }
 
-    /// `Some`: enough answers of one kind in a row.
+    /// `Some` once the success or failure threshold is reached.
     fn count(&mut self, ok: bool) -> Option<bool> {
         if ok {
             (self.successes, self.failures) = (self.successes.saturating_add(1), 0);
@@ -71,7 +71,7 @@ pub async fn watch(subject: Subject, started_at: Timestamp, reports: mpsc::Sende
     .flatten()
     .collect();
     let mut health = Health { started: startup.is_none(), ready: false, failed: None };
-    let mut told = None;
+    let mut reported = None;
     loop {
         let run = match &mut startup {
             Some(startup) => startup,
@@ -103,8 +103,8 @@ pub async fn watch(subject: Subject, started_at: Timestamp, reports: mpsc::Sende
             }
             _ => {}
         }
-        if told.as_ref() != Some(&health) {
-            told = Some(health.clone());
+        if reported.as_ref() != Some(&health) {
+            reported = Some(health.clone());
             if reports.send(Report::Probed { id: subject.id.clone(), health: health.clone() }).await.is_err()
             {
                 return;

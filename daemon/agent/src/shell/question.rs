@@ -6,21 +6,21 @@ use crate::logs::LogTarget;
 use gaggle_base::pods::{LogOptions, PodRef, Reach, Stdio, StreamError};
 use tokio::sync::oneshot;
 
-/// Questions about pods that wait for the loop.
+/// Capacity of the request queue.
 pub const QUESTIONS_WAITING: usize = 64;
 
-/// Where the answer to a question goes.
+/// The reply channel of a request.
 pub type Answer<T> = oneshot::Sender<Result<T, StreamError>>;
 
-/// What is asked about a pod on this desktop.
+/// A request about a pod on this node.
 pub enum Question {
-    /// Which container's log is meant.
+    /// Resolves the container of a log request.
     Log { pod: PodRef, options: LogOptions, answer: Answer<LogTarget> },
-    /// Which running container can be talked with.
+    /// Resolves a running container for exec.
     Running { pod: PodRef, container: String, answer: Answer<Running> },
-    /// The same, and how its own process is joined.
+    /// The same for attach, with the attachment's settings.
     Attach { pod: PodRef, container: String, stdio: Stdio, answer: Answer<(String, Attachment)> },
-    /// Where its ports are.
+    /// Resolves the address of the pod's ports.
     Address { pod: PodRef, reach: Reach, answer: Answer<Address> },
     /// From the monitor: which pods are here.
     Pods { with_finished: bool, answer: oneshot::Sender<Vec<crate::monitor::Tracked>> },

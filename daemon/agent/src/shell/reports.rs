@@ -1,4 +1,4 @@
-//! What tasks tell the loop.
+//! Messages from tasks to the loop.
 
 use crate::engine::Facts;
 use crate::engine::{Engine, EngineError, Exit, Image};
@@ -13,15 +13,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub enum Report {
-    /// The engine answers, and this is what it has.
+    /// The engine is connected, with this listing.
     Linked(Box<Listing>),
     Unreachable(EngineError),
-    /// The engine that was linked does not answer any more.
+    /// The connected engine has stopped responding.
     Silent {
         engine: Arc<dyn Engine>,
         error: EngineError,
     },
-    /// Whether the engine that was linked can run pods.
+    /// Whether the connected engine can run pods.
     Tried {
         engine: Arc<dyn Engine>,
         result: Result<(), EngineError>,
@@ -46,7 +46,7 @@ pub enum Report {
     Gone {
         id: String,
     },
-    /// It could not be removed: to be tried again after a while.
+    /// A removal failed, and is retried later.
     Failed {
         id: String,
     },
@@ -98,7 +98,7 @@ pub enum Report {
     PullEnded {
         request: PullSpec,
         result: Result<Source, String>,
-        /// What is here now, where that changed.
+        /// The new image list, if it changed.
         images: Option<Vec<Image>>,
         took: Duration,
         with_waiting: Duration,
@@ -107,7 +107,7 @@ pub enum Report {
         id: String,
         health: Health,
     },
-    /// A container's `postStart` hook is over; an error has Kubernetes' words.
+    /// A container's `postStart` hook has finished. An error uses Kubernetes' wording.
     HookEnded {
         id: String,
         result: Result<(), String>,

@@ -1,4 +1,4 @@
-//! Bringing running containers to the CPU and memory in their pod's spec.
+//! In-place resize of running containers to the CPU and memory in their pod's spec.
 
 use super::entry::Entry;
 use super::reports::{Change, Report};
@@ -152,7 +152,7 @@ fn requested(resources: Option<&ResourceRequirements>, resource: &str) -> i64 {
     request.map_or(0, |request| quantity::amount(resource, request))
 }
 
-/// What a pod's containers have of the node now.
+/// How much of a resource a pod's containers hold now.
 fn held(entry: &Entry, resource: &str) -> i64 {
     let pod = entry.pod().filter(|pod| !is_finished(pod));
     let containers = pod.iter().flat_map(|pod| &pod.spec).flat_map(|spec| &spec.containers);

@@ -1,4 +1,4 @@
-//! Planning what changed, and handing out what the plans say: actions to tasks, statuses to the group.
+//! Planning of changed pods, and dispatch of the results: actions to tasks, statuses to the group.
 
 use super::entry::{Entry, Wanted};
 use super::state::{Outcome, Shell};
@@ -24,20 +24,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The wait after a status could not be ordered, doubled each time.
+/// The wait after a status failed to commit, doubled each time.
 const FIRST_RETRY: Duration = Duration::from_millis(200);
 const LONGEST_RETRY: Duration = Duration::from_secs(5);
-/// Tokens are written anew at least so often, however long they are good for.
+/// Tokens are renewed at least this often, whatever their lifetime.
 const LONGEST_RENEWAL: Duration = Duration::from_secs(24 * 3600);
-/// When to look again whether a pod without tokens has some.
+/// When to check again whether a pod without tokens has some.
 const LOOK_AGAIN_S: u64 = 600;
-/// How many statuses are under way to the group at once; more wait, and the newest of a pod goes.
+/// The limit on status writes in flight. Others wait, and only a pod's latest status is sent.
 const PROPOSALS_AT_ONCE: usize = 64;
 
 impl Shell {
-    /// Plans every pod that something changed for.
+    /// Plans every dirty pod.
     pub fn settle(&mut self) {
-        // Without an engine nothing is known, so nothing is said.
+        // Without an engine the state is unknown, so no status is written.
         if self.linked.is_none() {
             return;
         }
@@ -79,7 +79,7 @@ impl Shell {
         };
         let dir = self.pod_dir(uid);
         let Some(entry) = self.entries.get(uid) else { return };
-        // The containers tell of a newer binding than the view: what it wants is not known here yet.
+        // The containers have a newer fencing token than the local replica, so the desired state is not known yet.
         if attempt_of(&wanted.pod) < entry.attempt {
             return self.settle_held(uid, now);
         }
@@ -141,14 +141,14 @@ impl Shell {
         self.propose(uid);
     }
 
-    /// Writes the files of a pod that runs anew: when what they hold has changed, and tokens long before they expire, so that
-    /// a second try still comes in time.
+    /// Rewrites a running pod's files when their content has changed. Tokens are renewed well before expiry, to leave time for a
+    /// retry.
     fn renew(&mut self, uid: &str, pod: &Pod, pod_ips: &[String], now: Timestamp) {
         let dir = self.pod_dir(uid);
         let Some(entry) = self.entries.get_mut(uid) else { return };
         let runs = entry.containers.values().any(|observed| observed.is_running());
         let tokens_due = entry.renew_at.is_none_or(|at| now >= at);
-        // Whoever is at work on its containers writes files as well, and is followed by another look.
+        // A task at work on the containers also writes files, and another plan follows it.
         if !runs || entry.busy || !(tokens_due || entry.outdated) {
             return;
         }
@@ -186,7 +186,7 @@ impl Shell {
         });
     }
 
-    /// Offers a pod of a group that yielded to the one that is followed now; `false` if it is to end.
+    /// Offers a pod of a merged group to the surviving group; `false` if the pod must terminate.
     fn offer(&mut self, uid: &str, now: Timestamp) -> bool {
         let Some(entry) = self.entries.get_mut(uid) else { return false };
         let Some((last, until)) = entry.offered.clone().filter(|_| !entry.containers.is_empty()) else {
@@ -211,7 +211,7 @@ impl Shell {
         true
     }
 
-    /// Containers of which the view knows nothing yet: identities among them end when they must.
+    /// Handles containers that the local replica does not explain yet. At-most-once ones are still fenced.
     fn settle_held(&mut self, uid: &str, now: Timestamp) {
         let Some(entry) = self.entries.get(uid) else { return };
         if entry.is_single() && self.inputs.hold.may(true) == May::Stop {
@@ -225,7 +225,7 @@ impl Shell {
         }
     }
 
-    /// Kills every identity here, whatever it is that would be planned for it.
+    /// Kills every at-most-once container here, regardless of its plan.
     pub fn stop_singles(&mut self) {
         let now = Timestamp::now();
         for uid in self.singles() {
@@ -240,7 +240,7 @@ impl Shell {
         }
     }
 
-    /// Containers whose pod is not, or not any more, one of this node's.
+    /// Handles containers whose pod is not bound to this node.
     fn settle_orphan(&mut self, uid: &str, now: Timestamp) {
         let Some(entry) = self.entries.get_mut(uid) else { return };
         entry.volumes.cancel_waits();
@@ -269,7 +269,7 @@ impl Shell {
         });
     }
 
-    /// Once after the start: files of pods that went while the daemon did not run.
+    /// Once after startup: removes the files of pods that were deleted while the daemon was down.
     fn sweep(&mut self) {
         if self.swept || !self.knows_all_wanted() {
             return;
@@ -395,7 +395,7 @@ impl Shell {
         self.awaited.insert(request, vec![waiter]);
     }
 
-    /// Sends a pod's status, or its removal, if the view does not show it yet and nothing of it is under way.
+    /// Proposes a pod's status or removal, unless the local replica already shows it or a write is in flight.
     fn propose(&mut self, uid: &str) {
         let full = self.proposals.len() >= PROPOSALS_AT_ONCE;
         let Some(entry) = self.entries.get_mut(uid) else { return };
@@ -404,7 +404,7 @@ impl Shell {
         }
         let key = entry.key();
         let mut writes = Vec::new();
-        // What the view has now, which may be newer than what is obeyed.
+        // The replica's current object, which may be newer than the one being run.
         let shown = self.inputs.view.read(|store| store.get(&key).cloned());
         let Some(shown) = shown.filter(|shown| shown.uid() == uid) else { return };
         let noted = shown.typed::<Pod>().and_then(|pod| pod.status.clone());
@@ -427,7 +427,7 @@ impl Shell {
             return;
         }
         if full {
-            // The first that comes back makes room.
+            // The first write to complete frees a slot.
             self.dirty.insert(uid.to_owned());
             return;
         }
@@ -451,7 +451,7 @@ impl Shell {
         entry.flying = false;
         match outcome {
             Ok(Ok(_)) => entry.refusals = 0,
-            // Somebody else changed or removed it, so it is planned again.
+            // Another writer changed or removed the pod, so it is planned again.
             Ok(Err(refused)) => tracing::debug!(%refused, "a status came too late"),
             Err(unavailable) => {
                 tracing::debug!(%unavailable, pod = %entry.id.name, "a status waits");
@@ -465,7 +465,7 @@ impl Shell {
     }
 }
 
-/// Counts a restart, for the wait before the next one.
+/// Counts a restart for the back-off.
 fn remember_start(entry: &mut Entry, name: &str, restart_count: u32) {
     let role = Role::Container(name.to_owned());
     let before = entry.containers.values().filter(|observed| observed.role == role);

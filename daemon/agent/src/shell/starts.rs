@@ -1,4 +1,4 @@
-//! Starting a container: what it needs, then the container itself.
+//! Container start: its prerequisites, then the container itself.
 
 use super::reports::Report;
 use super::solo::Namespaces;
@@ -17,11 +17,11 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// What Kubernetes calls a container that cannot be made as its pod says, and one that the engine does not make.
+/// Kubernetes' reasons for a container with an invalid configuration, and for one that the engine fails to create.
 const CONFIG_ERROR: &str = "CreateContainerConfigError";
 const CREATE_ERROR: &str = "CreateContainerError";
 
-/// Why a container was not made.
+/// Why a container was not created.
 enum NotMade {
     Config(SpecError),
     Engine(EngineError),
@@ -73,7 +73,7 @@ impl Executor {
             else {
                 return;
             };
-            // Why is for this desktop's owner alone, since it tells of his files.
+            // The cause reveals the owner's files, so it is only logged locally.
             if let Err(error) = entered.map(|pin| pinned.extend(pin)) {
                 tracing::warn!(%error, volume, container = %spec.name, "a subPath cannot be mounted");
                 let is_full = error.kind() == io::ErrorKind::StorageFull;
@@ -135,7 +135,7 @@ impl Executor {
                 return self.refused(pod, Some(name), CONFIG_ERROR, error.to_string()).await;
             }
             Err(NotMade::Engine(EngineError::NotFound(message))) => {
-                // The image went between the look and the start.
+                // The image was removed between the check and the start.
                 self.report(Report::ImagesChanged).await;
                 return self.refused(pod, Some(name), CREATE_ERROR, message).await;
             }
@@ -146,12 +146,12 @@ impl Executor {
             }
         };
         self.note(pod, PodNote::normal("Created", format!("Created container: {name}"))).await;
-        // The engine may have taken its time: what may run elsewhere by now is not started.
+        // The engine may have been slow: do not start a pod that may already run elsewhere.
         let single = spec.labels.contains_key(identity::SINGLE);
         if single && self.hold.may(true) != May::Run {
             return;
         }
-        // Taken before, so that a container that ends at once does not end before it started.
+        // Taken first, so that an immediate exit does not precede the start time.
         let at = Timestamp::now();
         let started = match solo {
             Some(unstarted) if self.start_solo(pod, &id, &spec, &unstarted).await => Ok(()),
@@ -200,7 +200,7 @@ impl Executor {
         }
     }
 
-    /// Makes the volumes' files, or says why that cannot be.
+    /// Writes the volumes' files.
     async fn prepare(
         &self,
         volumes: Vec<Volume>,
@@ -215,13 +215,13 @@ impl Executor {
         prepared.await.unwrap_or_else(|error| Err(error.to_string()))
     }
 
-    /// A container that was made but cannot start has ended for its pod: its restart policy says what now.
+    /// A created container that cannot start counts as exited, and its restart policy applies.
     async fn start_failed(&self, id: &str, error: &EngineError) {
-        /// The shell's code for what cannot be executed; Docker knows better most of the time.
+        /// Fallback exit code for a command that cannot be executed. Docker usually reports a better one.
         const CANNOT_RUN: i32 = 128;
         let exit = match self.engine.inspect(id).await {
             Ok(Found { state: RunState::Exited(exit), .. }) => exit,
-            // It runs after all (the answer was lost), or the engine is gone: the next listing tells.
+            // It started after all (the reply was lost), or the engine is gone and the next listing will show its state.
             Ok(Found { state: RunState::Running { started_at }, .. }) => {
                 return self.report(Report::Started { id: id.to_owned(), at: started_at }).await;
             }
@@ -240,7 +240,7 @@ impl Executor {
     }
 }
 
-/// Has a container mount what its sub-path leads to, by way of `pin_at` if that is given.
+/// Points a container's mount at its resolved sub-path, through `pin_at` if given.
 async fn enter(
     spec: &mut ContainerSpec,
     sub_path: SubPath,

@@ -34,7 +34,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// What the loop is given.
+/// The loop's inputs.
 pub struct Inputs {
     pub confinement: Confinement,
     pub owner: Owner,
@@ -58,7 +58,7 @@ pub struct Inputs {
     pub connector: Connector,
     pub notes: mpsc::Sender<Note>,
     pub questions: mpsc::Receiver<Question>,
-    /// This desktop has left the cluster: nothing here is wanted any more.
+    /// This node has left the cluster, so no pod is wanted.
     pub left: CancellationToken,
     /// See [`crate::Agent::identify`].
     pub peer: Arc<std::sync::OnceLock<String>>,
@@ -71,7 +71,7 @@ pub struct Inputs {
     pub pods: watch::Sender<usize>,
 }
 
-/// An engine that answers, and what hangs on it.
+/// A connected engine and the state tied to it.
 pub struct Linked {
     pub engine: Arc<dyn Engine>,
     pub events: BoxStream<'static, Result<EngineEvent, EngineError>>,
@@ -100,7 +100,7 @@ pub struct Shell {
     pub pod_of: BTreeMap<String, String>,
     /// Containers that ran out of memory and have not ended yet.
     pub out_of_memory: BTreeSet<String>,
-    /// Containers that somebody else killed, and who waits to hear whether they ran out of memory.
+    /// Containers that were killed externally, each with the task that waits for a possible OOM event.
     pub killed: BTreeMap<String, oneshot::Sender<()>>,
     pub images: ImageIndex,
     /// A listing of images is under way; `true`: another is wanted after it.
@@ -109,8 +109,7 @@ pub struct Shell {
     pub awaited: BTreeMap<PullSpec, Vec<(String, String, u32)>>,
     /// By container, as `hooks`.
     pub probes: BTreeMap<String, AbortHandle>,
-    /// `postStart` hooks that run: other than probes they are not begun anew with another engine, so they outlive the
-    /// connection to one.
+    /// Running `postStart` hooks. Unlike probes they are not restarted on reconnection, so they outlive the engine connection.
     pub hooks: BTreeMap<String, AbortHandle>,
     pub desktop: Desktop,
     pub dirty: BTreeSet<String>,
@@ -119,16 +118,16 @@ pub struct Shell {
     pub reports: mpsc::Sender<Report>,
     pub limits: Arc<Limits>,
     pub placeholders: Arc<Placeholders>,
-    /// Ends of solo containers that were seen before their start was reported. Without that report they are no ends.
+    /// Exits of solo containers seen before their start was reported. They count only once that report arrives.
     pub early_ends: BTreeMap<String, (i32, Timestamp)>,
     pub proposals: FuturesUnordered<BoxFuture<'static, Outcome>>,
     pub tasks: JoinSet<()>,
     /// Of the files of pods that are gone. Each counts as a pod, so that a node that leaves waits for it.
     pub removals: JoinSet<()>,
-    /// A question to the group is under way, and when it was asked.
+    /// The confirmation in flight.
     pub confirming: Option<BoxFuture<'static, Confirmed>>,
     pub ask_at_ms: u64,
-    /// When the loop last looked whether identities may run, and what it found.
+    /// The time and result of the last fencing check.
     pub looked_ms: u64,
     pub over: bool,
     pub had_singles: bool,
@@ -136,7 +135,7 @@ pub struct Shell {
     pub is_halting: bool,
 }
 
-/// What came of a question: when it was asked, and what the group had ordered by then.
+/// The result of a confirmation: when it was proposed, and its revision if it was committed.
 pub struct Confirmed {
     pub asked_ms: u64,
     pub revision: Option<Revision>,

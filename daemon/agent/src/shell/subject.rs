@@ -1,4 +1,4 @@
-//! A container as probes and hooks meet it from outside: commands in it, and its ports.
+//! The target of probes and hooks: a container's commands and ports.
 
 use crate::engine::Engine;
 use crate::identity::PodId;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// What asks pods is called after the Kubernetes whose words it uses.
+/// The Kubernetes version in the User-Agent of probes and hooks.
 pub const KUBERNETES: &str = "1.32";
 
 #[derive(Clone)]
@@ -22,7 +22,7 @@ pub struct Subject {
     pub address: String,
 }
 
-/// How a command went that did not go well.
+/// A command's failure.
 pub struct Failed {
     pub why: String,
     pub output: String,
@@ -42,12 +42,12 @@ impl Subject {
         }
     }
 
-    /// The host that an action means: the pod, where it names none.
+    /// An action's host, by default the pod's address.
     pub fn host<'s>(&'s self, named: Option<&'s str>) -> &'s str {
         named.filter(|host| !host.is_empty()).unwrap_or(&self.address)
     }
 
-    /// The number of a port that an action gives, or names after one of the container's.
+    /// Resolves an action's port, given by number or by a container port's name.
     pub fn port(&self, port: &IntOrString) -> Result<u16, String> {
         let number = match port {
             IntOrString::Int(number) => Some(*number),
@@ -65,7 +65,7 @@ impl Subject {
     }
 }
 
-/// A connection, or in Kubernetes' words why there is none.
+/// Opens a connection. Errors use Kubernetes' wording.
 pub async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
     let said = |error: io::Error| match error.kind() {
         ErrorKind::ConnectionRefused => "connect: connection refused".to_owned(),

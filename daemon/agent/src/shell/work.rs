@@ -1,4 +1,4 @@
-//! Doing what a plan says to the engine, and reporting each step. One task a pod; it must never decide anything.
+//! Execution of a plan on the engine, with a report for each step. One task runs per pod, and it makes no decisions.
 
 use super::hooks;
 use super::limits::Limits;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
-/// What the hands have to work with.
+/// The dependencies of the tasks that execute plans.
 #[derive(Clone)]
 pub struct Executor {
     pub engine: Arc<dyn Engine>,
@@ -42,16 +42,16 @@ const LOG_MESSAGE_BYTES: usize = 2048;
 /// How long a stopped container has after its `preStop` hook used its grace period up. (Kubernetes gives 2 s.)
 const LEAST_GRACE: Duration = Duration::from_secs(2);
 
-/// What a process ends with that a SIGKILL ended, as the kernel's when memory runs out.
+/// The exit code after SIGKILL, which the OOM killer also sends.
 pub(super) const KILLED: i32 = 137;
 
-/// How long after the end of a container that was killed Docker may tell that its memory ran out: the two come from different
-/// sources, in either order. Who does not hear of it by then is told that the container was killed.
+/// How long to wait for Docker's OOM event after a killed container's exit: the two come from different sources, in either order.
+/// Without the event, the container is reported as killed.
 const OUT_OF_MEMORY_WITHIN: Duration = Duration::from_millis(500);
 
 impl Executor {
     pub(super) async fn report(&self, report: Report) {
-        // The loop ended: nobody is left to tell.
+        // Fails only if the loop has ended.
         let _ = self.reports.send(report).await;
     }
 
@@ -126,7 +126,7 @@ impl Executor {
             };
             let _permit = self.limits.sandbox().await;
             let id = match self.create(spec).await {
-                // Somebody has removed it; nothing else provides it.
+                // It was removed externally, and has no other source.
                 Err(EngineError::NotFound(_)) => {
                     let arch = self.engine.facts().await?.arch;
                     self.engine.import_pause_image(&arch).await?;
@@ -146,7 +146,7 @@ impl Executor {
         };
         match started.await {
             Ok(()) => {}
-            // The engine went: that says nothing about the pod.
+            // A lost engine says nothing about the pod.
             Err(error) if error.is_unreachable() => {}
             Err(error) => {
                 let message = format!("Failed to create pod sandbox: {error}");
@@ -156,7 +156,7 @@ impl Executor {
         }
     }
 
-    /// Creates a container and reports it. One of the same name can only be ours, from a call whose answer was lost.
+    /// Creates a container and reports it. A name conflict can only come from our own call whose reply was lost.
     pub(super) async fn create(&self, spec: &ContainerSpec) -> Result<String, EngineError> {
         let id = match self.engine.create(spec).await {
             Err(EngineError::Conflict(_)) => {
@@ -201,14 +201,14 @@ impl Executor {
         }
         for volume in volumes {
             match self.engine.remove_volume(volume).await {
-                // A conflict: it goes with the last container that uses it.
+                // On a conflict, the volume is removed with the last container that uses it.
                 Ok(()) | Err(EngineError::Conflict(_)) => {}
                 Err(error) => tracing::warn!(%error, volume, "a memory volume stays behind"),
             }
         }
     }
 
-    /// Lets a container end, and kills it if it does not. Takes as long as that does.
+    /// Stops a container, and kills it after the grace period. Returns when that is done.
     pub async fn stop(self, id: String, grace: Duration, pre_stop: Option<(Subject, Box<LifecycleHandler>)>) {
         let mut left = grace;
         if let Some((subject, hook)) = pre_stop.filter(|_| !grace.is_zero()) {
@@ -226,8 +226,8 @@ impl Executor {
         self.report(Report::StopEnded { id, ok: result.is_ok() }).await;
     }
 
-    /// Learns how a container that runs to completion ended, as [`Executor::conclude`]. An engine that is stopped answers nobody any more before
-    /// it ends what it runs, and may still tell of those ends: whose doing they are is seen when it is back.
+    /// [`Executor::conclude`] for a container that runs to completion. A stopping engine closes its socket before it stops
+    /// containers, but may still emit their exits. Their cause is determined when it is back.
     pub async fn conclude_work(
         self,
         observed: Observed,
@@ -241,7 +241,7 @@ impl Executor {
         }
     }
 
-    /// Learns how a container ended: whether memory ran out, where that is possible, and what it left as a message.
+    /// Inspects a container's exit: a possible OOM kill, and the termination message.
     pub async fn conclude(
         self,
         observed: Observed,
@@ -262,7 +262,7 @@ impl Executor {
         self.report(Report::Ended { id: observed.id, exit, message }).await;
     }
 
-    /// What Docker says when it is asked. It learns of it beside the end, a moment before or after.
+    /// Asks Docker, which learns of an OOM kill shortly before or after the exit.
     async fn ran_out_of_memory(&self, id: &str) -> bool {
         let found = self.engine.inspect(id).await;
         matches!(found, Ok(Found { state: RunState::Exited(Exit { oom_killed: true, .. }), .. }))

@@ -1,5 +1,5 @@
-//! What a pod's program needs to speak with the API: where it is, who it is, and how it knows it.
-//! (Kubernetes, "Configure Service Accounts for Pods" and "Accessing the Kubernetes API from a Pod".)
+//! A pod's access to the API: its address, service account token and CA certificate. (Kubernetes, "Configure Service Accounts for
+//! Pods" and "Accessing the Kubernetes API from a Pod".)
 
 use super::volumes::{Content, File, Source, VOLUMES, Volume};
 use super::{Context, SpecError, all_containers};
@@ -12,33 +12,33 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// No volume of a pod can be called so.
+/// Not a valid name for a pod's own volume, so it cannot collide.
 const VOLUME: &str = ".kube-api-access";
 const MODE: u32 = 0o644;
-/// How long a token is good for whose pod does not say; it is replaced long before.
+/// The default token lifetime. Tokens are renewed well before expiry.
 const LIFETIME_S: u32 = 3607;
-/// What a pod may ask for: a shorter one would be replaced all the time, and a longer one outlives most mistakes.
+/// Bounds on a requested lifetime: a shorter token needs constant renewal, and a longer one outlives most mistakes.
 const SHORTEST_S: u32 = 600;
 const LONGEST_S: u32 = 366 * 24 * 3600;
 /// The names under which the API's certificate can be checked from inside a pod.
 const NAMES: [&str; 4] =
     ["kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"];
 
-/// This desktop's API, for the pods on it.
+/// This node's API endpoint for its pods.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApiPlace {
     pub listens: SocketAddr,
     pub authority_pem: Arc<str>,
 }
 
-/// The address of the API as the pod reaches it; `None` where it does not.
+/// The API's address as seen from the pod; `None` if it is unreachable.
 pub fn address(context: &Context) -> Option<SocketAddr> {
     let ApiPlace { listens, .. } = context.desktop.api.as_ref()?;
     let own_network = context.pod.spec.as_ref().is_none_or(|spec| spec.host_network != Some(true));
     let ip = match listens.ip() {
         ip if ip.is_unspecified() && own_network => context.desktop.gateway?,
         ip if ip.is_unspecified() => [127, 0, 0, 1].into(),
-        // An API that its owner keeps on the desktop's loopback is not for what has a network of its own.
+        // An API bound to the node's loopback is not exposed to pods with their own network.
         ip if ip.is_loopback() && own_network => return None,
         ip => ip,
     };
@@ -105,9 +105,8 @@ pub fn token_file(
     Ok(File { path, content: Content::Token(request), mode })
 }
 
-/// The volume of containers that should have a token, and state no volume for it: they were added to their pod, or that
-/// is of an earlier build or older than what its namespace has for it. Others have it stated when they are made
-/// ([`gaggle_sched::admission`]).
+/// The token volume for containers that need one but declare none: they were added later, or their pod predates this build or its
+/// namespace's objects. Other pods get the volume at creation ([`gaggle_sched::admission`]).
 pub fn volume(context: &Context) -> Result<Option<Volume>, SpecError> {
     let Some(api) = &context.desktop.api else { return Ok(None) };
     if all_containers(context.spec()?).all(|container| has_own(&container)) {
@@ -131,13 +130,13 @@ pub fn volume(context: &Context) -> Result<Option<Volume>, SpecError> {
     Ok(Some(Volume { name: VOLUME.to_owned(), source, group: None, optional: false }))
 }
 
-/// Whether a container states what it has in that place.
+/// Whether a container declares its own mount at the token's path.
 fn has_own(container: &Container) -> bool {
     let mut mounts = container.volume_mounts.iter().flatten();
     mounts.any(|mount| super::volumes::absolute(&mount.mount_path) == TOKEN_PATH)
 }
 
-/// How a container gets it, unless something of its own is there.
+/// The token volume's mount, unless the container has its own there.
 pub fn mount(container: &Container, volumes: &[Volume]) -> Option<Mount> {
     let volume = volumes.iter().find(|volume| volume.name == VOLUME).filter(|_| !has_own(container))?;
     let Source::Files { dir, .. } = &volume.source else { return None };

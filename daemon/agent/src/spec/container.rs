@@ -9,10 +9,10 @@ use crate::identity::{self, PodId, Role, container_name, spec_hash};
 use k8s_openapi::api::core::v1::{Capabilities, Container, PodSecurityContext, SecurityContext};
 use std::path::PathBuf;
 
-/// Where a container may leave a last word (Kubernetes' default for `terminationMessagePath`).
+/// Kubernetes' default `terminationMessagePath`.
 const MESSAGE_PATH: &str = "/dev/termination-log";
 
-/// The file on this desktop behind a container's `terminationMessagePath`.
+/// The file on this node behind a container's `terminationMessagePath`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageFile(pub PathBuf);
 
@@ -22,12 +22,12 @@ impl MessageFile {
     }
 }
 
-/// What has to be there, or to be looked at, before a container is made, besides the pod's volumes.
+/// What to prepare or check before a container is created, besides the pod's volumes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Needs {
     pub sub_paths: Vec<SubPath>,
     pub message: MessageFile,
-    /// `None`: the image has no say in whom the container runs as, or nobody minds.
+    /// `None` if the image's user is irrelevant.
     pub image_user: Option<ImageUser>,
 }
 
@@ -149,7 +149,7 @@ fn secure(spec: &mut ContainerSpec, pod: Option<&PodSecurityContext>, container:
     }
 }
 
-/// The containers of a pod that may run at the same time as its main ones: theirs are the ports.
+/// The containers that may run at the same time as the main ones. The pod's ports are theirs.
 pub fn lasting(pod: &k8s_openapi::api::core::v1::PodSpec) -> impl Iterator<Item = &Container> {
     let sidecars = pod.init_containers.iter().flatten().filter(|container| is_sidecar(container));
     pod.containers.iter().chain(sidecars)

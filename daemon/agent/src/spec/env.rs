@@ -7,8 +7,8 @@ use k8s_openapi::api::core::v1::{ConfigMap, Container, EnvVarSource, Secret};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// No program starts with larger arguments and environment. (execve(2), "Limits on size of arguments and environment".) A few
-/// variables that name each other twice would grow past all memory.
+/// The kernel's limit (execve(2), "Limits on size of arguments and environment"). Without it, a few variables that each reference
+/// another twice would exhaust memory.
 const PROGRAM_BYTES: usize = 6 << 20;
 
 /// Variables in the order in which they were first named; a later one of the same name replaces the value.
@@ -16,7 +16,7 @@ const PROGRAM_BYTES: usize = 6 << 20;
 pub struct Environment {
     order: Vec<String>,
     values: BTreeMap<String, String>,
-    /// What all values took, and all texts in which they were put.
+    /// The total size of all values and expansions.
     taken: Cell<usize>,
 }
 
@@ -43,13 +43,13 @@ impl Environment {
         self.order.iter().map(|name| format!("{name}={}", self.values[name])).collect()
     }
 
-    /// Replaces `$(NAME)` by its value and `$$` by `$`; what names no variable stays as it is.
-    /// (Kubernetes, "Define Dependent Environment Variables".)
+    /// Replaces `$(NAME)` by its value and `$$` by `$`. Unknown references stay unchanged. (Kubernetes, "Define Dependent
+    /// Environment Variables".)
     pub fn expand(&self, text: &str) -> Result<String, SpecError> {
         self.expand_noting(text, |_| {})
     }
 
-    /// The same for what cannot do without any of its variables.
+    /// The same, but every referenced variable is required.
     pub fn expand_all(&self, text: &str) -> Result<String, SpecError> {
         let mut missing = BTreeSet::new();
         let expanded = self.expand_noting(text, |name| _ = missing.insert(name.to_owned()))?;
@@ -60,7 +60,7 @@ impl Environment {
         Err(SpecError::Invalid(format!("missing value for {}", missing.join(", "))))
     }
 
-    /// `lacks`: hears of every name that has no value, or an empty one.
+    /// `lacks` is called for every name that is unset or empty.
     fn expand_noting(&self, text: &str, mut lacks: impl FnMut(&str)) -> Result<String, SpecError> {
         self.take(text)?;
         let mut expanded = String::with_capacity(text.len());
@@ -135,7 +135,7 @@ pub fn environment(context: &Context, container: &Container) -> Result<Environme
     Ok(environment)
 }
 
-/// `None`: an optional reference to what is not there.
+/// `None` for an optional reference whose target is missing.
 fn from_source(
     context: &Context,
     container: &Container,

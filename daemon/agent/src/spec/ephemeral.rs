@@ -1,10 +1,9 @@
-//! Containers that are added to a pod that runs, as `kubectl debug` adds them.
-//! (Kubernetes, "Ephemeral Containers".)
+//! Containers added to a running pod, as by `kubectl debug`. (Kubernetes, "Ephemeral Containers".)
 
 use k8s_openapi::api::core::v1::{Container, EphemeralContainer, PodSpec};
 use std::borrow::Cow;
 
-/// An ephemeral container as the container that it is; what it cannot have is left out.
+/// Converts an ephemeral container, omitting the fields that it cannot have.
 pub fn as_container(ephemeral: &EphemeralContainer) -> Container {
     let ephemeral = ephemeral.clone();
     Container {
@@ -27,14 +26,14 @@ pub fn as_container(ephemeral: &EphemeralContainer) -> Container {
     }
 }
 
-/// All containers of a pod, whatever their part in it.
+/// All containers of a pod, of any kind.
 pub fn all_containers(spec: &PodSpec) -> impl Iterator<Item = Cow<'_, Container>> {
     let declared = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let ephemeral = spec.ephemeral_containers.iter().flatten().map(as_container);
     declared.map(Cow::Borrowed).chain(ephemeral.map(Cow::Owned))
 }
 
-/// The container of this name, whatever its part in the pod.
+/// The container of this name, of any kind.
 pub fn find_container<'s>(spec: &'s PodSpec, name: &str) -> Option<Cow<'s, Container>> {
     all_containers(spec).find(|container| container.name == name)
 }
@@ -47,7 +46,7 @@ pub fn is_ephemeral(spec: &PodSpec, name: &str) -> bool {
     find(spec, name).is_some()
 }
 
-/// The container whose processes an ephemeral one is to see.
+/// The container whose PID namespace an ephemeral one joins.
 pub fn process_target<'s>(spec: &'s PodSpec, name: &str) -> Option<&'s str> {
     find(spec, name)?.target_container_name.as_deref().filter(|target| !target.is_empty())
 }

@@ -1,5 +1,5 @@
-//! What a registry is shown for an image: the credentials in the pod's `imagePullSecrets` that fit it.
-//! (Kubernetes, "Pull an Image from a Private Registry", and "Images" on how such a Secret is read.)
+//! Registry credentials for an image, matched from the pod's `imagePullSecrets`. (Kubernetes, "Pull an Image from a Private
+//! Registry", and "Images" on how such a Secret is read.)
 
 use super::Context;
 use crate::engine::Credentials;
@@ -13,26 +13,26 @@ use regex::Regex;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// Who pulls with more has the rest left out: each of them may cost a question to the registry.
+/// Further credentials are ignored, since each may cost a registry request.
 const CREDENTIALS: usize = 16;
-/// No host has a longer name.
+/// The maximum length of a host name.
 const HOST_LENGTH: usize = 253;
 
 const DOCKER_HUB: &str = "docker.io";
 /// The name under which Docker's own tools keep credentials for it.
 const DOCKER_HUB_KEY: &str = "index.docker.io";
 
-/// An image that is wanted, and what its registry is shown for it: two that want the same share a pull.
+/// An image and its credentials. Equal requests share a pull.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PullSpec {
     /// The [tag](names) to keep it under.
     pub image: String,
-    /// One after the other until one is let in; with none it is asked as by anybody.
+    /// Tried in order until one is accepted. With none, the pull is anonymous.
     pub credentials: Vec<Credentials>,
 }
 
 impl PullSpec {
-    /// What the pod and the registry call it.
+    /// The image's name in the pod and the registry.
     pub fn origin(&self) -> String {
         names::origin(&self.image)
     }
@@ -57,7 +57,7 @@ impl PullSpec {
 struct Entry {
     username: Option<String>,
     password: Option<String>,
-    /// `username:password` in base64, which counts if it is there.
+    /// `username:password` in base64. It takes precedence if present.
     auth: Option<String>,
 }
 
@@ -94,7 +94,7 @@ fn credentials(entry: Entry) -> Option<Credentials> {
     Some(Credentials { username: username.to_owned(), password: password.to_owned() })
 }
 
-/// Credentials by the places they are for: a host, with a port and the beginning of a path if they have one.
+/// Credentials by location: a host, with an optional port and path prefix.
 #[derive(Default)]
 struct Keyring(BTreeMap<String, Vec<Credentials>>);
 
@@ -104,14 +104,14 @@ impl Keyring {
             let place = registry.strip_prefix("https://").or_else(|| registry.strip_prefix("http://"));
             let place = place.unwrap_or(&registry);
             let (host, path) = place.split_once('/').unwrap_or((place, ""));
-            // The versions of the protocol are no part of an image's name.
+            // The API version prefix is not part of an image's name.
             let path = path.strip_prefix("v1/").or_else(|| path.strip_prefix("v2/")).unwrap_or(path);
             let place = if path.is_empty() { host.to_owned() } else { format!("{host}/{path}") };
             self.0.entry(place).or_default().push(credentials);
         }
     }
 
-    /// All that fit an image, those for a longer path first.
+    /// All that match an image, longest path first.
     fn fitting(&self, image: &str) -> Vec<Credentials> {
         let (registry, repository) = place_of(image);
         let places = self.0.iter().rev().filter(|(place, _)| fits(place, &registry, &repository));
@@ -142,7 +142,7 @@ pub fn place_of(image: &str) -> (String, String) {
     }
 }
 
-/// Whether the first part of an image's name is a host, as Docker tells: on its own there are no names with capitals.
+/// Whether the first part of an image's name is a host, by Docker's rule: repository names have no capitals.
 fn is_host(part: &str) -> bool {
     part.contains(['.', ':']) || part == "localhost" || part.chars().any(char::is_uppercase)
 }
@@ -161,7 +161,7 @@ fn fits(place: &str, registry: &str, repository: &str) -> bool {
         && wanted.iter().zip(&given).all(|(wanted, given)| wanted == given || is_like(given, wanted))
 }
 
-/// Whether a text is like a pattern with `*`, `?` and `[a-z]`.
+/// Whether a text matches a glob with `*`, `?` and `[a-z]`.
 fn is_like(text: &str, pattern: &str) -> bool {
     let (mut regex, mut in_class) = ("^".to_owned(), false);
     for letter in pattern.chars() {
@@ -181,7 +181,7 @@ fn is_like(text: &str, pattern: &str) -> bool {
         }
     }
     regex.push('$');
-    // What is no pattern is like nothing.
+    // An invalid pattern matches nothing.
     Regex::new(&regex).is_ok_and(|regex| regex.is_match(text))
 }
 

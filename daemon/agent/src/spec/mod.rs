@@ -1,6 +1,6 @@
-//! From a pod to what the engine is asked to create: pure, with the store for references.
+//! Pure translation of a pod into container specs, with the store for references.
 //!
-//! It must never know the engine's API, or do anything: what cannot be built is an error in Kubernetes' words.
+//! It must not use the engine's API or have side effects. Errors use Kubernetes' wording.
 
 mod account;
 mod container;
@@ -37,7 +37,7 @@ use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use std::net::IpAddr;
 use std::path::Path;
 
-/// Something that a pod names is missing or cannot be; it is looked at again when the store changes.
+/// A reference in the pod is missing or invalid. It is checked again when the store changes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SpecError {
     #[error("{kind} \"{name}\" not found")]
@@ -48,7 +48,7 @@ pub enum SpecError {
     Invalid(String),
 }
 
-/// What this desktop is: for fields that name it, and for its limits.
+/// This node's properties, for fields that refer to it and for its limits.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Desktop {
     pub host_ips: Vec<String>,
@@ -57,9 +57,9 @@ pub struct Desktop {
     /// Nameservers for pods with the ClusterFirst policy; empty: the engine's own.
     pub dns: Vec<String>,
     pub dns_search: Vec<String>,
-    /// This desktop as containers with a network of their own reach it.
+    /// This node's address as seen from containers with their own network.
     pub gateway: Option<IpAddr>,
-    /// `None`: pods are told of no API.
+    /// With `None`, pods get no API endpoint.
     pub api: Option<ApiPlace>,
 }
 

@@ -9,8 +9,8 @@ use std::net::IpAddr;
 /// What C libraries read of a `resolv.conf`.
 const MAX_NAMESERVERS: usize = 3;
 
-/// Sets the resolver. Docker replaces a list that is given and copies one that is empty from the desktop, so
-/// `dnsConfig` is merged here with the cluster's or the desktop's settings.
+/// Sets the resolver. Docker uses a given list as is and copies an empty one from the node, so `dnsConfig` is merged here with
+/// the cluster's or the node's settings.
 pub fn set_resolver(spec: &mut ContainerSpec, pod: &Pod, desktop: &Desktop, host: &Resolver) {
     let Some(pod_spec) = &pod.spec else { return };
     let on_host = pod_spec.host_network == Some(true);
@@ -28,7 +28,7 @@ pub fn set_resolver(spec: &mut ContainerSpec, pod: &Pod, desktop: &Desktop, host
         let reachable = |server: &&IpAddr| on_host || (server.is_ipv4() && !server.is_loopback());
         servers.extend(host.nameservers.iter().filter(reachable).map(ToString::to_string));
         if servers.is_empty() {
-            // The cluster's nameserver relays to a stub on the desktop's loopback.
+            // The cluster's nameserver relays to a stub on the node's loopback.
             servers.clone_from(&desktop.dns);
         }
         (searches, options) = (host.searches.clone(), host.options.clone());
@@ -48,7 +48,7 @@ pub fn set_resolver(spec: &mut ContainerSpec, pod: &Pod, desktop: &Desktop, host
     }
     servers.truncate(MAX_NAMESERVERS);
     if searches.is_empty() && !host.searches.is_empty() {
-        // Docker's word for none.
+        // Docker's value for no search domains.
         searches.push(".".to_owned());
     }
     (spec.dns, spec.dns_search, spec.dns_options) = (servers, searches, options);

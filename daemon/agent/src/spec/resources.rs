@@ -1,4 +1,4 @@
-//! Requests and limits as an engine counts them.
+//! Requests and limits in the engine's units.
 
 use super::quantity::scaled;
 use super::{Context, SpecError};
@@ -24,7 +24,7 @@ fn limit(container: &Container, resource: &str) -> Option<Quantity> {
     container.resources.as_ref()?.limits.as_ref()?.get(resource).cloned()
 }
 
-/// What is asked for; where only a limit is given, that is the request too.
+/// A container's request, which defaults to its limit.
 fn request(container: &Container, resource: &str) -> Option<Quantity> {
     let requests = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
     requests.and_then(|requests| requests.get(resource)).cloned().or_else(|| limit(container, resource))
@@ -46,8 +46,8 @@ pub fn apply(context: &Context, container: &Container, spec: &mut ContainerSpec)
     spec.oom_score_adj = oom_score(context, container);
 }
 
-/// When memory runs out, best-effort containers go first and those that use much of what they never asked for
-/// next. (Kubernetes, "Node-pressure Eviction"; nothing is protected below the owner's own processes.)
+/// The OOM killer takes best-effort containers first, then those furthest above their request. (Kubernetes, "Node-pressure
+/// Eviction".) No container is protected more than the owner's processes.
 fn oom_score(context: &Context, container: &Container) -> Option<i64> {
     const MOST: i64 = 1000;
     match qos_class(context.pod) {
@@ -85,15 +85,14 @@ pub fn qos_class(pod: &Pod) -> &'static str {
     }
 }
 
-/// What this desktop's Node offers to pods of a resource that is counted in bytes; 0 if it does not say.
+/// The Node's allocatable amount of a resource that is counted in bytes; 0 if unset.
 fn allocatable(context: &Context, resource: &str) -> i64 {
     let node = context.store.get_as::<Node>("", &context.owner.node);
     let offers = node.as_ref().and_then(|node| node.status.as_ref()?.allocatable.as_ref());
     offers.and_then(|offers| scaled(offers.get(resource)?, 1)).unwrap_or_default()
 }
 
-/// A container's request or limit as environment variables and files show it; a limit that is not set is the
-/// desktop's size.
+/// A container's request or limit for the downward API. An unset limit is the node's size.
 pub fn resource_field(
     context: &Context,
     container: &Container,

@@ -1,4 +1,4 @@
-//! The container that holds a pod's namespaces: hostname, ports and name resolution are its.
+//! The sandbox container, which holds a pod's namespaces, hostname, ports and name resolution.
 
 use super::container::lasting;
 use super::volumes::{label_memory_volumes, memory_volumes};
@@ -27,9 +27,9 @@ pub fn sandbox(context: &Context, restart_count: u32) -> Result<ContainerSpec, S
         network: if host_network { Network::Host } else { Network::Own },
         ipc: Some(if pod.host_ipc == Some(true) { "host" } else { "shareable" }.to_owned()),
         pid: (pod.host_pid == Some(true)).then(|| "host".to_owned()),
-        // It has no use for any; a pod's containers are weighed by themselves.
+        // The sandbox needs no CPU, and each container has its own weight.
         cpu_shares: Some(2),
-        // Process 1 has no handler for SIGTERM: without this, an engine that stops waits for nothing.
+        // Process 1 has no handler for SIGTERM, so a stopping engine would wait out its timeout.
         stop_signal: Some("SIGKILL".to_owned()),
         mounts: memory
             .into_iter()
@@ -54,7 +54,7 @@ pub fn sandbox(context: &Context, restart_count: u32) -> Result<ContainerSpec, S
         }
         spec.ports = published(pod);
         names::set_resolver(&mut spec, context.pod, context.desktop, &Default::default());
-        // The pod's own come first, and so count.
+        // The pod's aliases come first, and so take precedence.
         spec.extra_hosts = names::aliases(pod).chain(account::hosts(context)).collect();
     }
     let sysctls = pod.security_context.iter().flat_map(|security| security.sysctls.iter().flatten());

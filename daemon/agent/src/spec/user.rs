@@ -1,10 +1,10 @@
-//! Whom a container runs as, and whether it may. (Kubernetes, "Configure a Security Context for a Pod or Container".)
+//! A container's user, and the checks on it. (Kubernetes, "Configure a Security Context for a Pod or Container".)
 
 use super::SpecError;
 use crate::identity::PodId;
 use k8s_openapi::api::core::v1::{Container, PodSecurityContext, SecurityContext};
 
-/// What is to be settled with the user that the image names, because the pod names none.
+/// The settings to apply to the image's user, when the pod specifies none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageUser {
     non_root: bool,
@@ -14,8 +14,7 @@ pub struct ImageUser {
 }
 
 impl ImageUser {
-    /// Whom the container runs as, as an engine takes it; `None`: as the image says. `user`: the image's own (`USER`), empty
-    /// for root.
+    /// The container's user in the engine's format; `None` keeps the image's. `user` is the image's `USER`, empty for root.
     pub fn settle(&self, user: &str) -> Result<Option<String>, SpecError> {
         let user = user.split(':').next().unwrap_or_default();
         let uid = if user.is_empty() { Some(0) } else { user.parse::<i64>().ok() };
@@ -28,7 +27,7 @@ impl ImageUser {
                 "container has runAsNonRoot and image has non-numeric user ({user}), cannot verify user is non-root \
                  ({whose})"
             ))),
-            // A group alone would make the engine forget the image's user, and take root.
+            // With only a group, the engine would drop the image's user and use root.
             _ => Ok(self.group.map(|group| match uid {
                 Some(uid) => format!("{uid}:{group}"),
                 None => format!("{user}:{group}"),
@@ -37,7 +36,7 @@ impl ImageUser {
     }
 }
 
-/// Whom the pod lets the container run as, as an engine takes it, and what its image has a say in.
+/// The user that the pod specifies, in the engine's format, and what still depends on the image.
 pub fn run_as(
     id: &PodId,
     pod: Option<&PodSecurityContext>,

@@ -1,4 +1,4 @@
-//! What a pod's volumes are on this desktop: directories, files with content, or the engine's memory volumes.
+//! A pod's volumes on this node: directories, files with content, or the engine's memory volumes.
 
 use super::env::{config_map, field_value, secret};
 use super::persistent::{self, Backing};
@@ -17,21 +17,20 @@ use std::path::{Component, Path, PathBuf};
 
 /// Where a pod's volumes are below its directory.
 pub const VOLUMES: &str = "volumes";
-/// The mode of files in volumes where nothing else is said.
+/// The default mode of files in volumes.
 const FILE_MODE: u32 = 0o644;
 
-/// How much a volume of files may hold: what one object may, and room for several (Kubernetes bounds both
-/// ConfigMaps and Secrets at 1 MiB).
+/// The size limit of a volume of files, with room for several objects (Kubernetes limits ConfigMaps and Secrets to 1 MiB).
 const FILES_BYTES: usize = 16 << 20;
 
-/// A volume of a pod, and what must be there before a container can have it.
+/// A pod's volume, and what must exist before a container can mount it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Volume {
     pub name: String,
     pub source: Source,
     /// The group that owns it (`fsGroup`).
     pub group: Option<u32>,
-    /// The pod does without what is not there to fill it (`optional`).
+    /// Missing sources are tolerated (`optional`).
     pub optional: bool,
 }
 
@@ -41,23 +40,23 @@ pub enum Source {
     Scratch(PathBuf),
     /// A memory-backed volume that the engine makes.
     Memory { engine_name: String, size_bytes: Option<u64> },
-    /// A path of the desktop's own; the type is Kubernetes' `hostPath.type`.
+    /// A host path; `kind` is Kubernetes' `hostPath.type`.
     Host { path: PathBuf, kind: String },
     /// A directory with these files in it, and no others.
     Files { dir: PathBuf, files: Vec<File> },
 }
 
-/// What a container mounts of a volume in place of the whole (`subPath`). It may not be there yet, and what containers have
-/// written may be links that lead anywhere: whoever makes the container looks first.
+/// A `subPath` mount. The path may not exist yet, and may contain symlinks that containers wrote, so it must be resolved before
+/// the container is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubPath {
     /// The volume's name.
     pub volume: String,
-    /// Where the volume is on this desktop.
+    /// Where the volume is on this node.
     pub root: PathBuf,
-    /// Below it: relative and without steps up.
+    /// Relative to `root`, without `..`.
     pub path: PathBuf,
-    /// Where the container has it, which tells its mount from the others.
+    /// The path in the container, which identifies the mount.
     pub target: String,
     /// The volume is not the pod's to change, so a missing directory is not created.
     pub must_exist: bool,
@@ -161,7 +160,7 @@ pub enum Filling {
     Secret,
 }
 
-/// Whether a volume of the pod holds what the ConfigMap or Secret of this name says.
+/// Whether a volume of the pod is filled from the ConfigMap or Secret of this name.
 pub fn is_volume_of(pod: &Pod, filling: Filling, name: &str) -> bool {
     let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     volumes.into_iter().any(|volume| {
@@ -178,7 +177,7 @@ pub fn is_volume_of(pod: &Pod, filling: Filling, name: &str) -> bool {
     })
 }
 
-/// A pod's volumes, as a container that is about to start needs them: all, or why one of them cannot be.
+/// All of a pod's volumes, for a container's start. Fails if any cannot be resolved.
 pub fn volumes(context: &Context) -> Result<Vec<Volume>, SpecError> {
     let named = context.spec()?.volumes.iter().flatten();
     let mut volumes = named.map(|volume| named_volume(context, volume)).collect::<Result<Vec<_>, _>>()?;
@@ -186,8 +185,7 @@ pub fn volumes(context: &Context) -> Result<Vec<Volume>, SpecError> {
     Ok(volumes)
 }
 
-/// Those of a pod's volumes that can be made now. What one of them needs may be gone since the pod began to run, which is
-/// nothing to the others, its tokens among them.
+/// The volumes that can be resolved now. A source deleted since the pod started must not affect the others, such as its tokens.
 pub fn present_volumes(context: &Context) -> Vec<Volume> {
     let named = context.pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let mut volumes: Vec<_> = named.filter_map(|volume| named_volume(context, volume).ok()).collect();
@@ -250,7 +248,7 @@ fn named_volume(context: &Context, volume: &k8s_openapi::api::core::v1::Volume) 
     Ok(Volume { name: volume.name.clone(), source, group, optional: is_optional(volume) })
 }
 
-/// Whether a pod starts also without something that the volume would hold.
+/// Whether a pod can start although a source of the volume is missing.
 fn is_optional(volume: &k8s_openapi::api::core::v1::Volume) -> bool {
     let projected = volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten());
     let mut of_projections = projected.flat_map(|source| {
@@ -262,7 +260,7 @@ fn is_optional(volume: &k8s_openapi::api::core::v1::Volume) -> bool {
         || of_projections.any(|optional| optional)
 }
 
-/// How a container gets a volume, or what it wants of it.
+/// A container's mount of a volume, or of its sub-path.
 pub fn mount(
     volume: &Volume,
     wanted: &VolumeMount,
@@ -283,7 +281,7 @@ pub fn mount(
         Source::Scratch(path) | Source::Host { path, .. } => (path, read_only),
         Source::Files { dir, .. } => (dir, true),
     };
-    // Only the agent writes there. A directory in place of the file, which Kubernetes makes, serves nobody who counts on it.
+    // Only the agent writes there. Kubernetes would create a directory in place of the file, which is no use to its reader.
     if let (Source::Files { files, .. }, Some(path), false) = (&volume.source, sub_path, volume.optional)
         && !holds(files, inside(path)?)
     {
@@ -313,13 +311,13 @@ pub fn mount(
     Ok((Mount::Bind { source, target, read_only, propagation }, sub_path))
 }
 
-/// Whether there is a file at `path`, or a directory with one; the volume itself is always there.
+/// Whether `path` is a file, or a directory that contains one. The volume's root always exists.
 fn holds(files: &[File], path: &Path) -> bool {
     let plain: PathBuf = path.components().filter(|part| matches!(part, Component::Normal(_))).collect();
     plain.as_os_str().is_empty() || files.iter().any(|file| file.path.starts_with(&plain))
 }
 
-/// A relative path that does not lead out.
+/// Checks that a path is relative and stays inside its root.
 fn inside(path: &str) -> Result<&Path, SpecError> {
     let relative = Path::new(path);
     let plain = |part: Component| matches!(part, Component::Normal(_) | Component::CurDir);

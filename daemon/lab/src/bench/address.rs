@@ -1,9 +1,9 @@
-//! Which subnet a bench uses.
+//! The subnet of a test cluster.
 
 use std::net::Ipv4Addr;
 
-/// The first three bytes of a bench's addresses. Benches have no wire between them, so that a clash would harm
-/// nobody; different ones keep logs of neighbours apart.
+/// The first three bytes of a test cluster's addresses. Clusters are not connected, so a clash is harmless; distinct subnets only
+/// keep their logs apart.
 #[derive(Debug, Clone, Copy, serde::Serialize, serde::Deserialize)]
 pub struct Subnet([u8; 3]);
 
@@ -15,20 +15,20 @@ impl Subnet {
         Self([10, 64 + bytes[1] % 32, bytes[0]])
     }
 
-    /// A desktop's address.
+    /// A node's address.
     #[must_use]
     pub fn desktop(self, index: usize) -> Ipv4Addr {
         let last = u8::try_from(index).unwrap_or(u8::MAX);
         Ipv4Addr::new(self.0[0], self.0[1], self.0[2], last)
     }
 
-    /// All addresses of the bench, as address/length.
+    /// The subnet, as address/length.
     #[must_use]
     pub fn cidr(self) -> String {
         format!("{}/24", self.desktop(0))
     }
 
-    /// The switch's own address, where the desktops send what is for the outside, and where it is refused.
+    /// The switch's address: the nodes' default gateway, which rejects outbound traffic.
     #[must_use]
     pub fn gateway(self) -> Ipv4Addr {
         self.desktop(254)

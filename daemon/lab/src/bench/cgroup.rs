@@ -1,7 +1,6 @@
-//! The control groups of a desktop: what makes all its processes, containers too, one thing to kill or freeze.
+//! A node's cgroups, through which all its processes and containers are killed or frozen together.
 //!
-//! Both arrangements of Linux are served: the unified hierarchy alone, and the older hybrid one with a mount per
-//! controller beside it.
+//! Supports both the unified hierarchy and the older hybrid layout with a mount per controller.
 
 use super::layout::Layout;
 use anyhow::{Context, Result};
@@ -9,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const ROOT: &str = "/sys/fs/cgroup";
-/// Controllers that engines use, and that a desktop must find in its own hierarchy.
+/// Controllers that engines use, which must be enabled in a node's hierarchy.
 const CONTROLLERS: [&str; 6] = ["cpuset", "cpu", "io", "memory", "pids", "hugetlb"];
 /// The cgroup of a node's own processes on cgroup v2, where a cgroup that delegates controllers can hold none.
 const LEAF: &str = "init";
@@ -48,12 +47,12 @@ fn hierarchies() -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// The desktop's group in the hierarchy that can kill and freeze.
+/// The node's group in the hierarchy that can kill and freeze.
 fn unified(layout: &Layout, index: usize) -> PathBuf {
     unified_root().join(&layout.name).join(Layout::port(index))
 }
 
-/// Makes the desktop's groups.
+/// Creates the node's cgroups.
 pub fn create(layout: &Layout, index: usize) -> Result<()> {
     if is_unified() {
         // The last boot enabled controllers in it, after which it accepts no process.
@@ -78,7 +77,7 @@ pub fn create(layout: &Layout, index: usize) -> Result<()> {
                 }
             }
         } else {
-            // The older cpuset takes no process into a group without processors and memory nodes.
+            // A v1 cpuset accepts no process until it has CPUs and memory nodes.
             for file in ["cpuset.cpus", "cpuset.mems"] {
                 if let Ok(value) = std::fs::read_to_string(hierarchy.join(file)) {
                     std::fs::write(bench.join(file), &value)?;
@@ -110,7 +109,7 @@ pub fn roots(layout: &Layout, index: usize) -> Result<Vec<PathBuf>> {
     Ok(hierarchies()?.into_iter().map(|hierarchy| hierarchy.join(&file)).collect())
 }
 
-/// The files to write a process's id into so that it belongs to the desktop from its start.
+/// The files to write a pid into so that the process belongs to the node from its start.
 pub fn entrances(layout: &Layout, index: usize) -> Result<Vec<PathBuf>> {
     if is_unified() {
         return Ok(vec![unified(layout, index).join(LEAF).join("cgroup.procs")]);
@@ -118,14 +117,14 @@ pub fn entrances(layout: &Layout, index: usize) -> Result<Vec<PathBuf>> {
     roots(layout, index)
 }
 
-/// The file to write a process's id into so that it ends with the bench, though it is on no desktop.
+/// The file to write a pid into so that a process outside the nodes ends with the test cluster.
 pub fn visitors(layout: &Layout) -> Result<PathBuf> {
     let group = unified_root().join(&layout.name).join("visitors");
     std::fs::create_dir_all(&group).with_context(|| format!("making {}", group.display()))?;
     Ok(group.join("cgroup.procs"))
 }
 
-/// All processes of the desktop, containers' too.
+/// All processes of the node, including those in containers.
 #[must_use]
 pub fn processes(layout: &Layout, index: usize) -> Vec<u32> {
     let mut found = Vec::new();
@@ -139,7 +138,7 @@ pub fn processes(layout: &Layout, index: usize) -> Vec<u32> {
     found
 }
 
-/// Kills every process of the desktop at once and waits until they are gone.
+/// Kills every process of the node at once and waits until they are gone.
 pub fn kill(layout: &Layout, index: usize) -> Result<()> {
     let group = unified(layout, index);
     if !group.exists() {
@@ -163,14 +162,14 @@ fn thaw_v1(group: &Path) {
     }
 }
 
-/// Whether a desktop's processes may run.
+/// Whether a node's processes may run.
 #[derive(Debug, Clone, Copy)]
 pub enum Freeze {
     Frozen,
     Thawed,
 }
 
-/// Stops all processes of the desktop where they are, or lets them go on.
+/// Freezes or thaws all processes of the node.
 pub fn freeze(layout: &Layout, index: usize, freeze: Freeze) -> Result<()> {
     let file = unified(layout, index).join("cgroup.freeze");
     let value = match freeze {
@@ -184,9 +183,9 @@ pub fn is_frozen(layout: &Layout, index: usize) -> bool {
     std::fs::read(unified(layout, index).join("cgroup.freeze")).is_ok_and(|state| state.starts_with(b"1"))
 }
 
-/// Gives all processes of the desktop together so many hundredths of one processor, or takes the bound away.
+/// Limits the node to this percentage of one CPU, or lifts the limit.
 pub fn limit_cpu(layout: &Layout, index: usize, percent: Option<u32>) -> Result<()> {
-    /// What is shared out at a time, the kernel's own choice too.
+    /// The CFS period; also the kernel's default.
     const PERIOD_MICROS: u32 = 100_000;
     let quota = percent.map(|percent| PERIOD_MICROS / 100 * percent);
     let (file, value) = if is_unified() {
@@ -211,7 +210,7 @@ pub fn limit_writes(layout: &Layout, index: usize, device: &str, per_second: Opt
     std::fs::write(&file, value).with_context(|| format!("writing {}", file.display()))
 }
 
-/// How often the desktop's processes had to wait because their share was used up.
+/// How often the node's CPU quota throttled it.
 pub fn throttled(layout: &Layout, index: usize) -> Result<u64> {
     let file = match is_unified() {
         true => unified(layout, index).join("cpu.stat"),

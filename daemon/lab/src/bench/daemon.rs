@@ -1,4 +1,4 @@
-//! gaggle on a desktop: the daemon in the background, its commands, and kubectl against it.
+//! gaggle on a node: the daemon in the background, its commands, and kubectl against it.
 
 use super::desktop::Desktop;
 use super::outcome::Outcome;
@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Strong enough for gaggle's check, the same for all desktops of a bench unless a test says otherwise.
+/// Strong enough for gaggle's check, the same for all nodes of a test cluster unless a test says otherwise.
 pub const PASSPHRASE: &str = "walrus-copper-lantern-meadow-quartz-violin";
 const LOG_VARIABLE: &str = "GAGGLE_LOG";
 /// Tests and failure reports need the protocol steps, which the daemon hides by default.
@@ -20,11 +20,11 @@ const LEAVES_WITHIN: Duration = Duration::from_secs(60);
 /// How a daemon is started.
 #[derive(Debug, Clone)]
 pub struct Up {
-    /// The phrase, handed over in a file that only root can read; none for a bare `gaggle up`.
+    /// Passed in a file that only root can read; `None` for a bare `gaggle up`.
     pub passphrase: Option<String>,
     /// More arguments.
     pub arguments: Vec<String>,
-    /// More environment.
+    /// Additional environment variables.
     pub environment: Vec<(String, String)>,
 }
 
@@ -35,13 +35,13 @@ impl Default for Up {
 }
 
 impl Up {
-    /// With another phrase.
+    /// With another passphrase.
     #[must_use]
     pub fn passphrase(passphrase: &str) -> Self {
         Self { passphrase: Some(passphrase.to_owned()), ..Self::default() }
     }
 
-    /// `gaggle up` and nothing else that says which cluster.
+    /// `gaggle up` without any argument that selects a cluster.
     #[must_use]
     pub fn bare() -> Self {
         Self { passphrase: None, ..Self::default() }
@@ -102,13 +102,13 @@ impl Desktop {
         self.daemon().start(&program, &environment)
     }
 
-    /// Starts the daemon again the way a person does whose desktop has been in the flock before.
+    /// Restarts the daemon as a user would on a node that has already joined.
     pub fn restart_daemon(&self) -> Result<()> {
         let up = Up::bare();
         self.start_daemon(&if self.has_own_clock() { self.with_own_clock(up)? } else { up })
     }
 
-    /// Kills the daemon alone: SIGKILL, no goodbye, containers go on.
+    /// Sends SIGKILL to the daemon only. Containers keep running.
     pub fn kill_daemon(&self) -> Result<()> {
         self.daemon().kill()
     }
@@ -119,13 +119,13 @@ impl Desktop {
         self.daemon().wait_end(LEAVES_WITHIN)
     }
 
-    /// `gaggle down`, and the end of the daemon.
+    /// Runs `gaggle down` and waits for the daemon to exit.
     pub fn down(&self) -> Result<()> {
         self.gaggle("down")?.ok()?;
         self.daemon().wait_end(LEAVES_WITHIN)
     }
 
-    /// The same for a node that must keep something, and so fails. Returns what it said.
+    /// The same for a node that must keep data, and so fails. Returns the output.
     pub fn down_keeping_data(&self) -> Result<String> {
         let outcome = self.gaggle("down")?;
         ensure!(outcome.code == 1, "{outcome}");
@@ -133,13 +133,13 @@ impl Desktop {
         outcome.refused()
     }
 
-    /// All that the daemon has said.
+    /// The daemon's whole log.
     #[must_use]
     pub fn daemon_log(&self) -> String {
         self.daemon().log()
     }
 
-    /// A `gaggle` command on this desktop; `--data-dir` is added.
+    /// A `gaggle` command on this node; `--data-dir` is added.
     pub fn gaggle(&self, line: &str) -> Result<Outcome> {
         self.gaggle_with(line, "")
     }
@@ -154,7 +154,7 @@ impl Desktop {
         )
     }
 
-    /// A `kubectl` command on this desktop, against its own daemon, in shell words.
+    /// A `kubectl` command on this node, against its own daemon, in shell words.
     pub fn kubectl(&self, line: &str) -> Result<Outcome> {
         self.kubectl_with(line, "")
     }
@@ -184,7 +184,7 @@ impl Desktop {
     }
 }
 
-/// A file that only its owner reads.
+/// Writes a file that only its owner can read.
 pub fn write_secret(file: &Path, text: &str) -> Result<()> {
     use std::io::Write;
     use std::os::unix::fs::OpenOptionsExt;

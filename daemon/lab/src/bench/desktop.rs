@@ -1,4 +1,4 @@
-//! One desktop: namespaces, a cable and an engine, and the ways in which it can fail.
+//! A test node: its namespaces, network link and engine, and the faults that it can suffer.
 
 use super::cgroup::{self, Freeze};
 use super::layout::Layout;
@@ -19,12 +19,12 @@ use std::time::Duration;
 const INIT: &str = include_str!("init.sh");
 /// Nine engines at once on two cores are up after 5 s.
 const UP_WITHIN: Duration = Duration::from_secs(90);
-/// The longest that a command of a test may take, unless it says otherwise.
+/// The default timeout of a test's command.
 pub(super) const COMMAND: Duration = Duration::from_secs(120);
-/// Joins the control groups named before `--`, then becomes what follows.
+/// Joins the cgroups named before `--`, then execs the rest.
 pub(super) const JOIN: &str =
     r#"while [ "$1" != -- ]; do echo $$ > "$1" || exit 125; shift; done; shift; exec "$@""#;
-/// Variables that speak of the machine, not of a desktop.
+/// Variables that describe the host, and must not reach a node.
 const NOT_ITS_OWN: [&str; 8] = [
     "DOCKER_HOST",
     "GAGGLE_PASSPHRASE",
@@ -37,10 +37,10 @@ const NOT_ITS_OWN: [&str; 8] = [
 ];
 /// Names the directory that `scripts/setup --new-docker` prints. Nodes then run that engine, with the containerd image store.
 const NEW_DOCKER: &str = "GAGGLE_NEW_DOCKER";
-/// What of a log a failure shows.
+/// How much of a log a failure report shows.
 const TAIL_BYTES: u64 = 4096;
 
-/// One desktop of a bench.
+/// One node of a test cluster.
 #[derive(Debug)]
 pub struct Desktop {
     pub(super) layout: Arc<Layout>,
@@ -58,20 +58,20 @@ impl Desktop {
         self.index
     }
 
-    /// Its host name, which is also what its daemon calls itself: `d1`.
+    /// Its hostname, which is also its node name: `d1`.
     #[must_use]
     pub fn name(&self) -> String {
         format!("d{}", self.index)
     }
 
-    /// Its address on the bench's network.
+    /// Its address on the test cluster's network.
     #[must_use]
     pub fn address(&self) -> Ipv4Addr {
         let noted = std::fs::read_to_string(self.address_file());
         noted.ok().and_then(|text| text.parse().ok()).unwrap_or_else(|| self.layout.address(self.index))
     }
 
-    /// Where its address is noted, once it is another than at first.
+    /// The file that records its address after a change.
     pub(super) fn address_file(&self) -> PathBuf {
         self.dir().join("address")
     }
@@ -82,7 +82,7 @@ impl Desktop {
         self.layout.desktop(self.index)
     }
 
-    /// All its processes, by the machine's ids.
+    /// All its processes, by host pid.
     #[must_use]
     pub fn processes(&self) -> Vec<u32> {
         cgroup::processes(&self.layout, self.index)
@@ -137,7 +137,7 @@ impl Desktop {
             if ended.get().is_some() {
                 return Ok(Some(None));
             }
-            // It is process 1 in there, and past its mounts, once it has renamed itself.
+            // The child renames itself once it is process 1 in the namespace and has finished its mounts.
             let init = process::children(outer).into_iter().next();
             Ok(init.filter(|pid| comm(*pid).as_deref() == Some("node-init")).map(Some))
         })?;
@@ -148,7 +148,7 @@ impl Desktop {
         self.put_disk_back()
     }
 
-    /// The processes die as one, the cable stays: peers get the kernel's goodbye.
+    /// Kills all processes at once. The link stays up, so peers see their connections close.
     pub fn crash(&self) -> Result<()> {
         cgroup::kill(&self.layout, self.index)?;
         for service in ["engine", "daemon"] {
@@ -160,35 +160,35 @@ impl Desktop {
         Ok(())
     }
 
-    /// The plug is pulled: it falls silent without a word, and its processes are gone.
+    /// Takes the link down and then kills all processes, so peers get no notice.
     pub fn power_cut(&self) -> Result<()> {
         switch::unplug(&self.layout, self.index)?;
         self.crash()
     }
 
-    /// The lid is closed: silent, and no process moves, but all is there when it is opened.
+    /// Simulates suspend: takes the link down and freezes all processes, keeping their state.
     pub fn suspend(&self) -> Result<()> {
         switch::unplug(&self.layout, self.index)?;
         cgroup::freeze(&self.layout, self.index, Freeze::Frozen)
     }
 
-    /// The lid is opened again.
+    /// Resumes from suspend.
     pub fn resume(&self) -> Result<()> {
         cgroup::freeze(&self.layout, self.index, Freeze::Thawed)?;
         switch::plug(&self.layout, self.index)
     }
 
-    /// Something on it takes all but so many hundredths of a processor.
+    /// Limits it to this percentage of one CPU.
     pub fn starve(&self, percent: u32) -> Result<()> {
         cgroup::limit_cpu(&self.layout, self.index, Some(percent))
     }
 
-    /// How often its processes had to wait for their share since it was switched on.
+    /// How often its CPU quota has throttled it since boot.
     pub fn throttled(&self) -> Result<u64> {
         cgroup::throttled(&self.layout, self.index)
     }
 
-    /// The desktop has its processors back.
+    /// Lifts the CPU limit.
     pub fn feed(&self) -> Result<()> {
         cgroup::limit_cpu(&self.layout, self.index, None)
     }
@@ -217,9 +217,9 @@ impl Desktop {
                 &format!("--data-root={}", self.dir().join("docker").display()),
                 &format!("--host=unix://{}", socket.display()),
                 &format!("--live-restore={}", self.layout.engines == Engines::LiveRestore),
-                // A registry of the bench has no certificate.
+                // A registry of the test cluster has no certificate.
                 &format!("--insecure-registry={}", self.layout.cidr()),
-                // What follows keeps many engines on one machine light and quick to go.
+                // The remaining flags keep many engines on one machine light and quick to stop.
                 "--log-level=warn",
                 store,
                 "--shutdown-timeout=1",
@@ -240,7 +240,7 @@ impl Desktop {
         Ok(())
     }
 
-    /// Kills the engine's process; its containers go on.
+    /// Kills the engine's process. Its containers keep running.
     pub fn kill_engine(&self) -> Result<()> {
         self.engine().kill()
     }
@@ -269,7 +269,7 @@ impl Desktop {
         ask().unwrap_or(false)
     }
 
-    /// A command that will run on this desktop, in all its namespaces and control groups.
+    /// A command that will run in all of this node's namespaces and cgroups.
     pub fn command<S: AsRef<OsStr>>(&self, program: &[S]) -> Result<Command> {
         let file = self.dir().join("init.pid");
         let init =
@@ -305,12 +305,12 @@ impl Desktop {
         Ok(command)
     }
 
-    /// Runs a shell line on this desktop to its end.
+    /// Runs a shell line on this node to completion.
     pub fn exec(&self, line: &str) -> Result<Outcome> {
         self.exec_with(line, "")
     }
 
-    /// Runs a shell line on this desktop with this input.
+    /// Runs a shell line on this node with this input.
     pub fn exec_with(&self, line: &str, stdin: &str) -> Result<Outcome> {
         let command = self.command(&["sh", "-c", line])?;
         let mut outcome = outcome::run(command, stdin.as_bytes(), COMMAND)?;
@@ -318,12 +318,12 @@ impl Desktop {
         Ok(outcome)
     }
 
-    /// Starts a shell line on this desktop that goes on beside the test.
+    /// Starts a shell line on this node in the background.
     pub fn start(&self, line: &str) -> Result<Running> {
         Running::start(self.command(&["sh", "-c", line])?)
     }
 
-    /// The engine's own command line, in shell words.
+    /// Runs a `docker` command, given in shell words.
     pub fn docker(&self, line: &str) -> Result<Outcome> {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("docker {line}")]);
@@ -337,7 +337,7 @@ impl Desktop {
         std::fs::read_to_string(self.dir().join("init.log")).unwrap_or_default()
     }
 
-    /// The end of what its daemon has said, under a heading.
+    /// The tail of its daemon's log, under a heading.
     #[must_use]
     pub fn report(&self) -> String {
         let state = match (self.is_on(), self.daemon().pid()) {

@@ -12,10 +12,11 @@ const MAX_EVENTS: usize = 60;
 /// What tests need beyond a cluster.
 const PROGRAMS: [&str; 3] = ["docker-registry", "tc", "kubectl"];
 
-/// Runs a test on so many desktops, with busybox on their engines and the daemons not yet started.
+/// Runs a test on this many nodes, with busybox on their engines and the daemons not yet started.
 ///
 /// # Panics
-/// When the test fails, with the end of every daemon's log, the pods and the Events, after everything was taken away.
+///
+/// When the test fails: after teardown, with the tail of every daemon's log, the pods and the Events.
 pub fn on_bench(desktops: usize, test: impl FnOnce(&Bench) -> Result<()>) {
     with_bench(BenchConfig::desktops(desktops), |bench| {
         let image = bench.image(&Image::busybox())?;
@@ -24,9 +25,10 @@ pub fn on_bench(desktops: usize, test: impl FnOnce(&Bench) -> Result<()>) {
     });
 }
 
-/// Runs a test on a bench that is made to order.
+/// Runs a test on a cluster with a custom configuration.
 ///
 /// # Panics
+///
 /// When the test fails, or when this machine cannot run it.
 pub fn with_bench(config: BenchConfig, test: impl FnOnce(&Bench) -> Result<()>) {
     if let Some(reason) = missing() {
@@ -39,7 +41,7 @@ pub fn with_bench(config: BenchConfig, test: impl FnOnce(&Bench) -> Result<()>) 
             let report = bench.report();
             let objects = pods_and_events(&bench);
             drop(bench);
-            // A wait that ran out has shown the logs already.
+            // A timed-out wait has already included the logs.
             let report = if format!("{error}").contains("--- d1") { "" } else { &report };
             panic!("{error:#}{report}{objects}");
         }

@@ -1,4 +1,4 @@
-//! Images without a registry: a layer with busybox, and more if one likes, under any names.
+//! Test images built without a registry: a busybox layer, an optional second layer, and any names.
 
 use super::desktop::Desktop;
 use super::{Bench, machine, outcome};
@@ -13,18 +13,18 @@ use std::time::Duration;
 /// Packing two megabytes.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// An image to be made: busybox, with these names and this command.
+/// The description of a busybox-based image.
 #[derive(Debug, Clone)]
 pub struct Image {
-    /// `name:tag`s that it will answer to.
+    /// Its `name:tag`s.
     pub names: Vec<String>,
-    /// What runs where a container names no command, with its arguments.
+    /// The default entrypoint, with its arguments.
     pub entrypoint: Vec<String>,
-    /// The arguments where a container names none.
+    /// The default arguments.
     pub command: Vec<String>,
     /// A directory that is laid over busybox's.
     pub over: Option<PathBuf>,
-    /// Something that tells it from any other image: a label's value.
+    /// A label value that makes the image unique.
     pub label: String,
 }
 
@@ -47,7 +47,7 @@ impl Image {
         }
     }
 
-    /// What stands in for nginx where only its port matters: a web server on port 80.
+    /// A web server on port 80, as a stand-in for nginx.
     #[must_use]
     pub fn web() -> Self {
         let command = ["httpd", "-f", "-p", "80", "-h", "/"].map(str::to_owned).to_vec();
@@ -95,7 +95,7 @@ impl Bench {
         Ok(file)
     }
 
-    /// A layer of what is in a directory, which does not change any more.
+    /// A layer from a directory, which must not change afterwards.
     fn layer_of(&self, dir: &Path) -> Result<PathBuf> {
         let name = digest(dir.as_os_str().as_encoded_bytes());
         let file = self.layout().dir.join("images").join(format!("layer-{}.tar", &name[..16]));
@@ -136,7 +136,7 @@ impl Bench {
 }
 
 impl Desktop {
-    /// Loads an image file into this desktop's engine, for its users and for the whole cluster. It needs no daemon.
+    /// Loads an image file into this node's engine, for its users and for the whole cluster. It needs no daemon.
     pub fn load(&self, file: &Path) -> Result<()> {
         let tag =
             |name: &String| self.docker(&format!("tag '{name}' '{}'", names::for_all(name)))?.ok().map(drop);
@@ -153,7 +153,7 @@ impl Desktop {
     }
 }
 
-/// Packs a directory the same way each time, whole before it has its name.
+/// Packs a directory reproducibly. The file appears atomically.
 fn pack(dir: &Path, file: &Path) -> Result<()> {
     let partial = tempfile::NamedTempFile::new_in(file.parent().context("a file has a directory")?)?;
     let mut tar = Command::new("tar");
@@ -167,7 +167,7 @@ fn pack(dir: &Path, file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// A layer's digest, which is noted beside it: several images have it.
+/// A layer's digest, cached beside it because images share layers.
 fn digest_of(layer: &Path) -> Result<String> {
     let note = layer.with_extension("digest");
     if let Ok(known) = std::fs::read_to_string(&note) {

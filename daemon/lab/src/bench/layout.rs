@@ -1,4 +1,4 @@
-//! The names of everything that a bench makes, so that any process can find it or take it away.
+//! The names of all of a test cluster's resources, so that any process can find or remove them.
 
 use super::address::Subnet;
 use super::site::Site;
@@ -9,17 +9,17 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Desktops of one bench: their addresses must fit into one subnet beside the gateway.
+/// The nodes' addresses must fit into one subnet beside the gateway.
 const MAX_DESKTOPS: usize = 200;
 
-/// Where a bench is, and how its parts are called.
+/// The paths and names of a test cluster.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Layout {
     /// `gagglebench-PID-COUNTER`.
     pub name: String,
-    /// The directory that holds everything of this bench.
+    /// The directory that holds all of the cluster's files.
     pub dir: PathBuf,
-    /// How many desktops there are.
+    /// How many nodes there are.
     pub desktops: usize,
     /// The binary under test.
     pub binary: PathBuf,
@@ -28,7 +28,7 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Picks a name that no other bench has and makes the directory.
+    /// Picks a unique name and creates the directory.
     pub fn create(config: &BenchConfig) -> Result<Self> {
         Self::create_at(&Site::of_tests(), config)
     }
@@ -76,19 +76,19 @@ impl Layout {
         format!("{}-sw", self.name)
     }
 
-    /// A desktop's network namespace.
+    /// A node's network namespace.
     #[must_use]
     pub fn namespace(&self, index: usize) -> String {
         format!("{}-d{index}", self.name)
     }
 
-    /// The switch's end of a desktop's cable.
+    /// The switch's end of a node's link.
     #[must_use]
     pub fn port(index: usize) -> String {
         format!("d{index}")
     }
 
-    /// A desktop's address on the bench's network.
+    /// A node's address on the test cluster's network.
     #[must_use]
     pub fn address(&self, index: usize) -> Ipv4Addr {
         self.subnet.desktop(index)
@@ -100,13 +100,13 @@ impl Layout {
         self.subnet.gateway()
     }
 
-    /// All addresses of the bench, as address/length.
+    /// The subnet, as address/length.
     #[must_use]
     pub fn cidr(&self) -> String {
         self.subnet.cidr()
     }
 
-    /// A desktop's directory.
+    /// A node's directory.
     #[must_use]
     pub fn desktop(&self, index: usize) -> PathBuf {
         self.dir.join(format!("d{index}"))

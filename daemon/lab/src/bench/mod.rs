@@ -1,7 +1,7 @@
-//! The bench: desktops on a switch that can be switched on, killed, cut apart and joined again.
+//! The test cluster: nodes on a virtual switch that can be started, killed, partitioned and reconnected.
 //!
-//! It owns everything that it makes on this machine (network namespaces, control groups, processes, a directory)
-//! and takes it all away when it is dropped; [`reaper`] does so when the owner is killed.
+//! It owns all that it creates on this machine (network namespaces, cgroups, processes, a directory) and removes it on drop.
+//! [`reaper`] does so if the owner is killed.
 
 mod address;
 mod cgroup;
@@ -49,36 +49,36 @@ use std::process::{Child, Command};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What a bench is made of.
+/// The configuration of a test cluster.
 #[derive(Debug, Clone)]
 pub struct BenchConfig {
-    /// How many desktops, numbered from 1.
+    /// How many nodes, numbered from 1.
     pub desktops: usize,
     /// The binary under test; by default the one that was built beside the running test, or `GAGGLE_BINARY`.
     pub binary: Option<PathBuf>,
-    /// Whether the desktops are switched on, with their engines, before `Bench::new` returns.
+    /// Whether the nodes are switched on, with their engines, before `Bench::new` returns.
     pub switched_on: bool,
     pub engines: Engines,
 }
 
-/// How the desktops' engines are run.
+/// How the nodes' engines are run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Engines {
-    /// Containers outlive their engine, as gaggle asks of every desktop.
+    /// Containers outlive their engine, as gaggle recommends for every node.
     LiveRestore,
-    /// As Docker Swarm needs them: it does not go with live restore.
+    /// For Docker Swarm, which is incompatible with live restore.
     Swarm,
 }
 
 impl BenchConfig {
-    /// This many desktops, on, with running engines and no daemons yet.
+    /// This many nodes, on, with running engines and no daemons yet.
     #[must_use]
     pub fn desktops(desktops: usize) -> Self {
         Self { desktops, binary: None, switched_on: true, engines: Engines::LiveRestore }
     }
 }
 
-/// Several desktops on one switch.
+/// Several nodes on one switch.
 ///
 /// Dropping it ends every process on them and removes every trace.
 #[derive(Debug)]
@@ -90,7 +90,7 @@ pub struct Bench {
 }
 
 impl Bench {
-    /// Makes the switch and the desktops, and starts the engines side by side.
+    /// Creates the switch and the nodes, and starts the engines in parallel.
     pub fn new(config: BenchConfig) -> Result<Self> {
         Self::new_at(&Site::of_tests(), config)
     }
@@ -108,7 +108,7 @@ impl Bench {
         Ok(bench)
     }
 
-    /// A second handle on a bench that another process owns; dropping it changes nothing.
+    /// A second handle on a test cluster that another process owns; dropping it changes nothing.
     pub fn attach(dir: &Path) -> Result<Self> {
         let layout = Arc::new(Layout::read(dir)?);
         let desktops = (1..=layout.desktops).map(|index| Desktop::new(Arc::clone(&layout), index)).collect();
@@ -139,7 +139,7 @@ impl Bench {
         &self.layout
     }
 
-    /// The desktop with this number, counted from 1.
+    /// The node with this number, counted from 1.
     ///
     /// # Panics
     /// When there is none.
@@ -148,18 +148,18 @@ impl Bench {
         &self.desktops[index - 1]
     }
 
-    /// All desktops in order.
+    /// All nodes in order.
     #[must_use]
     pub fn desktops(&self) -> &[Desktop] {
         &self.desktops
     }
 
-    /// Does something to every desktop at the same time; the first failure is returned after all have ended.
+    /// Runs an action on all nodes concurrently. The first failure is returned after all have finished.
     pub fn each(&self, action: impl Fn(&Desktop) -> Result<()> + Sync) -> Result<()> {
         self.each_of(&(1..=self.desktops.len()).collect::<Vec<_>>(), action)
     }
 
-    /// Does something to these desktops at the same time.
+    /// Runs an action on these nodes concurrently.
     pub fn each_of(&self, indexes: &[usize], action: impl Fn(&Desktop) -> Result<()> + Sync) -> Result<()> {
         let action = &action;
         std::thread::scope(|scope| {
@@ -177,42 +177,40 @@ impl Bench {
         })
     }
 
-    /// A command with the machine's files and the bench's network, as one more computer on the same switch.
-    /// It ends with the bench.
+    /// A command with the host's files and the cluster's network, as one more computer on the switch. It ends with the cluster.
     pub fn visitor(&self, line: &str) -> Result<Command> {
         let mut command = self.companion(Path::new("nsenter"))?;
         command.arg(format!("--net=/run/netns/{}", self.layout.switch())).args(["--", "bash", "-c", line]);
         Ok(command)
     }
 
-    /// Cuts the network so that only desktops of the same group hear each other.
-    /// Those in no group stay with the first one.
+    /// Partitions the network into these groups. Unlisted nodes stay with the first group.
     pub fn cut(&self, groups: &[&[usize]]) -> Result<()> {
         switch::cut(&self.layout, groups)
     }
 
-    /// Puts a desktop behind NAT of its own. Call it before the desktop is first switched on.
+    /// Puts a node behind NAT of its own. Call it before the node is first switched on.
     pub fn put_behind_nat(&self, index: usize) -> Result<()> {
         switch::plug_behind_nat(&self.layout, index)
     }
 
-    /// Keeps these desktops from reaching each other, but not the rest. All others lose their isolation.
+    /// Keeps these nodes from reaching each other, but not the rest. All others lose their isolation.
     pub fn isolate(&self, isolated: &[usize]) -> Result<()> {
         (1..=self.desktops.len())
             .try_for_each(|index| switch::isolate(&self.layout, index, isolated.contains(&index)))
     }
 
-    /// Drops every frame from one desktop to another, but not those of the other way.
+    /// Drops every frame from one node to another, but not in the reverse direction.
     pub fn cut_one_way(&self, from: usize, to: usize) -> Result<()> {
         switch::cut_one_way(&self.layout, from, to)
     }
 
-    /// Joins all desktops on one network again.
+    /// Ends all partitions.
     pub fn heal(&self) -> Result<()> {
         switch::heal(&self.layout)
     }
 
-    /// Waits until `done` says `Ok(Some(_))`. Its last answer, and the end of every daemon's log, are in the error.
+    /// Waits until `done` returns `Ok(Some(_))`. The error includes its last result and the tail of every daemon's log.
     #[track_caller]
     pub fn wait_until<T>(
         &self,
@@ -223,7 +221,7 @@ impl Bench {
         wait::poll(deadline, what, done).map_err(|error| error.context(self.report()))
     }
 
-    /// The end of every daemon's log: what a failed test shows.
+    /// The tail of every daemon's log, for a failure report.
     #[must_use]
     pub fn report(&self) -> String {
         self.desktops.iter().map(Desktop::report).collect()

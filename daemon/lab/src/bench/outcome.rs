@@ -1,4 +1,4 @@
-//! Running a command to its end, or beside the test, and keeping all that it said.
+//! Running a command to completion or in the background, and capturing its output.
 
 use super::process;
 use anyhow::{Context, Result, bail};
@@ -8,19 +8,19 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// How often a running command is looked at.
+/// The poll interval for a running command.
 const POLL: Duration = Duration::from_millis(5);
 
-/// The whole of what a command did.
+/// A command's exit code and output.
 #[derive(Debug, Clone)]
 pub struct Outcome {
     /// The command, for messages.
     pub command: String,
-    /// Its exit code; 128 and the signal's number when a signal ended it, as a shell says it.
+    /// Its exit code, or 128 plus the signal number, as in a shell.
     pub code: i32,
-    /// What it printed.
+    /// Standard output.
     pub stdout: String,
-    /// What it complained about.
+    /// Standard error.
     pub stderr: String,
 }
 
@@ -31,7 +31,7 @@ impl Outcome {
         self.code == 0
     }
 
-    /// Its output; an error with everything it said unless it succeeded.
+    /// Its stdout if it succeeded, or else an error with all its output.
     pub fn ok(self) -> Result<String> {
         if !self.success() {
             bail!("{self}");
@@ -39,7 +39,7 @@ impl Outcome {
         Ok(self.stdout)
     }
 
-    /// All it said; an error if it succeeded although it should have been refused.
+    /// All its output if it failed as expected, or else an error.
     pub fn refused(self) -> Result<String> {
         if self.success() {
             bail!("should have been refused, but: {self}");
@@ -79,8 +79,8 @@ pub fn run(mut command: Command, stdin: &[u8], deadline: Duration) -> Result<Out
     outcome.with_context(|| format!("`{line}` had not ended after {deadline:?}"))
 }
 
-/// A command that goes on beside the test, such as `kubectl logs -f`. It is killed with its process group when this is
-/// dropped, and when this process ends in any other way.
+/// A background command, such as `kubectl logs -f`. It is killed with its process group when this is dropped, and when this
+/// process ends in any other way.
 #[derive(Debug)]
 pub struct Running {
     line: String,
@@ -114,26 +114,26 @@ impl Running {
         Ok(running)
     }
 
-    /// What it has printed so far.
+    /// Its stdout so far.
     #[must_use]
     pub fn stdout(&self) -> String {
         text(&self.stdout)
     }
 
-    /// What it has complained about so far.
+    /// Its stderr so far.
     #[must_use]
     pub fn stderr(&self) -> String {
         text(&self.stderr)
     }
 
-    /// Its outcome if it ends within this time; it is killed otherwise, and there is none.
+    /// Its outcome if it exits in time. Otherwise it is killed, and the result is `None`.
     pub fn wait(mut self, deadline: Duration) -> Result<Option<Outcome>> {
         let end = Instant::now() + deadline;
         loop {
             if let Some(status) =
                 self.child.try_wait().with_context(|| format!("waiting for `{}`", self.line))?
             {
-                // What it left running may hold its pipes open for ever.
+                // Its children may hold its pipes open indefinitely.
                 self.kill();
                 for reader in std::mem::take(&mut self.readers) {
                     let _ = reader.join();
@@ -201,7 +201,7 @@ fn text(bytes: &Mutex<Vec<u8>>) -> String {
     bytes.lock().map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
 }
 
-/// What a person would have typed, without the wrapping that enters a desktop.
+/// The command line without the wrapper that enters a node.
 fn line(command: &Command) -> String {
     let words: Vec<_> = std::iter::once(command.get_program())
         .chain(command.get_args())

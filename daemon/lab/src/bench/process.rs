@@ -1,4 +1,4 @@
-//! Looking at processes and ending them.
+//! Process inspection and signalling.
 
 use anyhow::{Context, Result};
 use nix::sys::signal::{Signal, kill, killpg};
@@ -25,7 +25,7 @@ fn parent_of(pid: u32) -> Option<u32> {
     stat.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()
 }
 
-/// Whether a process is there and not just waiting for its parent to notice its end.
+/// Whether a process exists and is not a zombie.
 #[must_use]
 pub fn runs(pid: u32) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat"))

@@ -1,8 +1,8 @@
 //! Teardown that outlives its owner.
 //!
-//! A small shell process holds one end of a pipe. When the owner drops its bench, panics or is killed, the pipe
-//! closes and the shell takes everything away. Should it be killed too, the next bench sweeps: a bench is abandoned
-//! when nobody holds the lock in its directory.
+//! A small shell process holds one end of a pipe. When the owner drops its cluster, panics or is killed, the pipe closes and the
+//! shell removes everything. If the shell is killed too, the next cluster sweeps up: a cluster is abandoned when the lock in its
+//! directory is free.
 
 use super::layout::Layout;
 use super::site::Site;
@@ -16,16 +16,16 @@ const SCRIPT: &str = include_str!("reap.sh");
 /// A directory this young may belong to an owner that has not locked it yet.
 const YOUNG: std::time::Duration = std::time::Duration::from_secs(10);
 
-/// The process that will take the bench away.
+/// The process that will remove the test cluster.
 #[derive(Debug)]
 pub struct Reaper {
     child: Child,
-    // Held as long as the owner lives, so that nobody else sweeps its bench.
+    // Held while the owner lives, so that no other process sweeps its cluster.
     lock: File,
 }
 
 impl Reaper {
-    /// Starts watching over a bench before anything else of it is made.
+    /// Starts the reaper, before any other part of the cluster is created.
     pub fn start(layout: &Layout) -> Result<Self> {
         let lock = File::create(layout.dir.join("lock")).context("making the bench's lock")?;
         lock.try_lock().context("locking the bench")?;
@@ -40,7 +40,7 @@ impl Reaper {
         Ok(owner.stdin(self.lock.try_clone()?).stdout(pipe).spawn()?)
     }
 
-    /// Takes the bench away and waits for that.
+    /// Removes the cluster and waits for that.
     pub fn finish(mut self) {
         drop(self.child.stdin.take());
         if let Err(error) = self.child.wait() {
@@ -67,7 +67,7 @@ impl Site {
     /// Removes the clusters that have no owner.
     pub fn sweep(&self) -> Result<Vec<String>> {
         let abandoned = self.directories()?.into_iter().filter(|dir| is_abandoned(dir));
-        // Somebody may have removed a directory by hand.
+        // A directory may have been removed manually.
         let is_orphan =
             |(dir, pid): &(PathBuf, u32)| !dir.exists() && !Path::new(&format!("/proc/{pid}")).exists();
         let orphans = self.namespaces().filter(is_orphan).map(|(dir, _)| dir);
@@ -129,7 +129,7 @@ fn is_abandoned(dir: &Path) -> bool {
     }
 }
 
-/// In a session of its own: what ends the owner's terminal or process group must not end this.
+/// In its own session, so that it survives the owner's terminal and process group.
 fn reap(name: &str, dir: &Path) -> Command {
     let mut command = Command::new("setsid");
     command.args(["bash", "-c", SCRIPT, "reap", name]).arg(dir).stdout(Stdio::null()).stderr(Stdio::null());

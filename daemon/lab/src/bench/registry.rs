@@ -1,4 +1,4 @@
-//! An image registry on the bench's switch, as one would stand in a lab: plain HTTP, and for everybody or for who logs in.
+//! An image registry on the test cluster's switch: plain HTTP, either anonymous or with a password.
 
 use super::outcome::{self, Running};
 use super::{Bench, switch};
@@ -6,17 +6,17 @@ use anyhow::{Context, Result, bail};
 use std::net::SocketAddrV4;
 use std::time::Duration;
 
-/// Every bench has a network of its own, so the usual port is always free.
+/// Every test cluster has a network of its own, so the usual port is always free.
 const PORT: u16 = 5000;
 /// It answers in a tenth of a second; this is for a machine that starts many engines at once.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
 
-/// Who may pull from a registry that asks for a password, and the password.
+/// The user and password for a registry that requires a login.
 pub const LOGIN: (&str, &str) = ("ann", "let-me-in");
-/// The same as the registry keeps it: bcrypt.
+/// The same in the registry's format, with bcrypt.
 const LOGIN_KEPT: &str = "ann:$2a$04$If6bvum7DFjUnE9p2uDeDutMhAlY42tE.ke.g6Xa7OluUXK/OziNa\n";
 
-/// A registry that runs. Dropping it ends it; what was pushed stays for the next one of the same bench.
+/// A running registry, stopped on drop. Pushed images stay for the cluster's next registry.
 #[derive(Debug)]
 pub struct Registry {
     address: SocketAddrV4,
@@ -24,7 +24,7 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// What the names of its images begin with, before the slash.
+    /// The registry part of its images' names.
     #[must_use]
     pub fn address(&self) -> SocketAddrV4 {
         self.address
@@ -45,7 +45,7 @@ impl Bench {
         self.start_registry(false)
     }
 
-    /// The same, with the same images, for who logs in with [`LOGIN`].
+    /// The same, with the same images, but requiring [`LOGIN`].
     pub fn registry_with_password(&self) -> Result<Registry> {
         self.start_registry(true)
     }
@@ -83,8 +83,8 @@ impl Bench {
         Ok(Registry { address, running })
     }
 
-    /// Makes what comes from the switch's own address, such as a registry's images, as slow as a line of so many
-    /// kilobits in a second. Desktops among themselves stay as fast as they are.
+    /// Limits traffic from the switch's address, such as a registry's images, to this many kbit/s. Traffic between nodes is
+    /// unaffected.
     pub fn slow_gateway(&self, kilobits: u32) -> Result<()> {
         switch::slow_gateway(self.layout(), kilobits)
     }

@@ -1,6 +1,6 @@
-//! A program that runs on a desktop in the background: its engine, its daemon.
+//! A background program on a node: its engine or its daemon.
 //!
-//! All that is known of it is in files of the desktop's directory, so that any process may end it.
+//! All its state is in files of the node's directory, so that any process can stop it.
 
 use super::desktop::Desktop;
 use super::process;
@@ -15,12 +15,12 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-/// How long the wrapping that enters a desktop takes at most on a loaded machine.
+/// The longest that entering a node takes on a loaded machine.
 const ENTERED_WITHIN: Duration = Duration::from_secs(20);
 /// SIGKILL is prompt; this only bounds a wedged disk.
 const DEAD_WITHIN: Duration = Duration::from_secs(20);
 
-/// One background program of a desktop.
+/// One background program of a node.
 #[derive(Debug, Clone, Copy)]
 pub struct Service<'a> {
     desktop: &'a Desktop,
@@ -61,11 +61,11 @@ impl<'a> Service<'a> {
             .spawn()
             .with_context(|| format!("starting the {}", self.name))?;
         let wrapper = child.id();
-        // Each run has a file of its own for its end: that of the last one may be noted after this one has begun.
+        // Each run has its own exit file: the previous run's exit may be recorded after this one has begun.
         let exit = self.file(&format!("{wrapper}.exit"));
         let _ = std::fs::remove_file(&exit);
         std::fs::write(self.file("run"), wrapper.to_string())?;
-        // Somebody must take note of its end, or it stays a zombie.
+        // Reap the child, or it stays a zombie.
         std::thread::spawn(move || {
             if let Ok(status) = child.wait() {
                 let _ = std::fs::write(exit, process::code(status).to_string());
@@ -83,11 +83,11 @@ impl<'a> Service<'a> {
         Ok(())
     }
 
-    /// The machine's id of its process, if it runs.
+    /// Its host pid, if it runs.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
         let pid: u32 = std::fs::read_to_string(self.file("pid")).ok()?.parse().ok()?;
-        // Ids are used again: only a process of this desktop can be it.
+        // Pids are reused, so check that the process belongs to this node.
         (process::runs(pid) && self.desktop.processes().contains(&pid)).then_some(pid)
     }
 
@@ -113,13 +113,13 @@ impl<'a> Service<'a> {
         Ok(killpg(group, Signal::SIGCONT)?)
     }
 
-    /// Kills its process, not what that has started, and waits until it is gone.
+    /// Kills its process, but not its children, and waits until it is gone.
     pub fn kill(&self) -> Result<()> {
         self.signal(Signal::SIGKILL)?;
         self.wait_end(DEAD_WITHIN)
     }
 
-    /// Waits for its end.
+    /// Waits for it to exit.
     #[track_caller]
     pub fn wait_end(&self, deadline: Duration) -> Result<()> {
         super::poll(deadline, &format!("the {} of {} to end", self.name, self.desktop.name()), || {
@@ -127,7 +127,7 @@ impl<'a> Service<'a> {
         })
     }
 
-    /// Everything it has said so far.
+    /// Its whole log.
     #[must_use]
     pub fn log(&self) -> String {
         std::fs::read(self.file("log"))
@@ -135,7 +135,7 @@ impl<'a> Service<'a> {
             .unwrap_or_default()
     }
 
-    /// The end of what it has said.
+    /// The tail of its log.
     #[must_use]
     pub fn log_tail(&self, bytes: u64) -> String {
         let Ok(mut file) = std::fs::File::open(self.file("log")) else { return String::new() };
@@ -146,7 +146,7 @@ impl<'a> Service<'a> {
         String::from_utf8_lossy(&text).into_owned()
     }
 
-    /// Forgets a run that a crash of the whole desktop has ended.
+    /// Forgets a run that a crash of the whole node has ended.
     pub fn forget(&self) {
         let _ = std::fs::remove_file(self.file("pid"));
     }

@@ -1,14 +1,14 @@
-//! What `gaggle status -o json` promises to scripts, and waiting for a flock to assemble.
+//! The stable fields of `gaggle status -o json`, and waiting for a cluster to form.
 
 use super::{Bench, Desktop, Up};
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use std::time::Duration;
 
-/// Assembling takes seconds; this is for nine daemons on a machine that is busy with another bench.
+/// Forming takes seconds; this allows for nine daemons on a machine that is busy with another test.
 pub const ASSEMBLES_WITHIN: Duration = Duration::from_secs(90);
 
-/// The flock as one of its desktops sees it.
+/// The cluster as one of its nodes sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ClusterStatus {
     pub cluster: String,
@@ -18,16 +18,16 @@ pub struct ClusterStatus {
     pub revision: serde_json::Value,
     /// The leader's name.
     pub leader: Option<String>,
-    /// Whether more than half is there.
+    /// Whether the cluster has quorum.
     pub quorum: bool,
-    /// How many belong.
+    /// The number of members.
     pub roster: usize,
-    /// The names of those who vote.
+    /// The names of the voters.
     pub voters: Vec<String>,
     pub nodes: Vec<NodeStatus>,
 }
 
-/// One desktop of the flock.
+/// One node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct NodeStatus {
     pub name: String,
@@ -39,7 +39,7 @@ pub struct NodeStatus {
 }
 
 impl ClusterStatus {
-    /// The names of the desktops that are ready, in order.
+    /// The names of the nodes that are ready, in order.
     #[must_use]
     pub fn ready(&self) -> Vec<String> {
         let mut names: Vec<_> =
@@ -56,13 +56,13 @@ impl ClusterStatus {
         voters
     }
 
-    /// What all desktops must agree on, whatever the moment in which they are asked.
+    /// The fields on which all nodes must agree, whenever they are queried.
     fn agreed(&self) -> (&str, &serde_json::Value, Option<&str>, Vec<String>, Vec<String>) {
         (&self.cluster, &self.group, self.leader.as_deref(), self.sorted_voters(), self.ready())
     }
 }
 
-/// How many of so many desktops vote: the largest odd number up to seven that they can fill.
+/// The size of the voter set for this many nodes: the largest odd number up to seven that they can fill.
 #[must_use]
 pub fn voter_count(desktops: usize) -> usize {
     match desktops {
@@ -74,25 +74,25 @@ pub fn voter_count(desktops: usize) -> usize {
 }
 
 impl Bench {
-    /// The desktop of this name.
+    /// The node of this name.
     pub fn named(&self, name: &str) -> Result<&Desktop> {
         self.desktops.iter().find(|desktop| desktop.name() == name).with_context(|| format!("no {name}"))
     }
 
-    /// The leader of a flock, and the others in order.
+    /// The leader of a cluster, and the others in order.
     pub fn leader_and_others(&self, formed: &ClusterStatus) -> Result<(&Desktop, Vec<&Desktop>)> {
         let leader = self.named(formed.leader.as_deref().context("no leader")?)?;
         Ok((leader, self.desktops.iter().filter(|desktop| desktop.index != leader.index).collect()))
     }
 
-    /// Starts all daemons at once and waits until they are one flock.
+    /// Starts all daemons at once and waits until they form one cluster.
     #[track_caller]
     pub fn up(&self) -> Result<ClusterStatus> {
         self.each(|desktop| desktop.start_daemon(&Up::default()))?;
         self.assembled(&(1..=self.desktops.len()).collect::<Vec<_>>())
     }
 
-    /// Waits until exactly these desktops are one flock with a full electorate, as each of them sees it.
+    /// Waits until each of these nodes sees one cluster of exactly these nodes, with a full voter set.
     #[track_caller]
     pub fn assembled(&self, members: &[usize]) -> Result<ClusterStatus> {
         let mut names: Vec<_> = members.iter().map(|&index| self.desktop(index).name()).collect();

@@ -1,6 +1,6 @@
-//! The switch: a network namespace with bridges, into which every desktop's cable is plugged.
+//! The switch: a network namespace with bridges, to which every node's link is attached.
 //!
-//! It is a namespace of its own because a Docker engine in the machine's own one would filter what crosses it.
+//! It has its own namespace because a Docker engine in the host's would filter bridged traffic.
 
 use super::layout::Layout;
 use super::outcome;
@@ -8,15 +8,15 @@ use anyhow::{Context, Result};
 use std::process::Command;
 use std::time::Duration;
 
-/// The bridge that all are on unless they are cut off.
+/// The bridge of all nodes that are not partitioned off.
 const WHOLE: &str = "br0";
-/// Every desktop behind NAT has the same address, as the virtual machine of Docker Desktop does.
+/// Every node behind NAT has the same address, as the virtual machine of Docker Desktop does.
 const BEHIND_NAT: &str = "192.168.65.3";
 const NAT_ROUTER: &str = "192.168.65.1";
 /// `ip` answers in milliseconds; this only bounds a wedged kernel.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Makes the namespace and the whole bridge, with an address that refuses whatever is for the outside at once.
+/// Creates the namespace and the main bridge, with a gateway address that rejects outbound traffic at once.
 pub fn create(layout: &Layout) -> Result<()> {
     let switch = layout.switch();
     ip(&format!("netns add {switch}"))?;
@@ -27,7 +27,7 @@ pub fn create(layout: &Layout) -> Result<()> {
     ip(&format!("netns exec {switch} sysctl -qw net.ipv4.ip_forward=1"))
 }
 
-/// Lays the cable of a desktop that has none yet, and switches its port on.
+/// Creates a node's link if it has none yet, and brings its port up.
 pub fn plug(layout: &Layout, index: usize) -> Result<()> {
     let (switch, namespace, port) = (layout.switch(), layout.namespace(index), Layout::port(index));
     if !std::path::Path::new("/run/netns").join(&namespace).exists() {
@@ -41,8 +41,8 @@ pub fn plug(layout: &Layout, index: usize) -> Result<()> {
     ip(&format!("-n {switch} link set {port} up"))
 }
 
-/// Lays the cable of a desktop that has none yet through a masquerading router, which takes the desktop's address on the
-/// switch and drops whatever comes in unasked.
+/// Creates a node's link, if it has none yet, through a masquerading router. The router takes the node's address on the switch
+/// and drops unsolicited traffic.
 pub fn plug_behind_nat(layout: &Layout, index: usize) -> Result<()> {
     let namespace = layout.namespace(index);
     let router = format!("{namespace}-nat");
@@ -64,7 +64,7 @@ pub fn plug_behind_nat(layout: &Layout, index: usize) -> Result<()> {
         format!("-n {namespace} link set eth0 up"),
         format!("-n {router} route add default via {}", layout.gateway()),
         format!("-n {namespace} route add default via {NAT_ROUTER}"),
-        // The router's address is the desktop's nameserver, which must refuse at once.
+        // The router's address is the node's nameserver, which must refuse at once.
         format!("netns exec {router} sysctl -qw net.ipv4.ip_forward=1 net.ipv4.icmp_ratelimit=0"),
         format!("netns exec {router} iptables -w -t nat -A POSTROUTING -o wifi -j MASQUERADE"),
         format!("netns exec {router} iptables -w -A INPUT -i wifi -j DROP"),
@@ -79,28 +79,28 @@ pub fn isolate(layout: &Layout, index: usize, is_isolated: bool) -> Result<()> {
     ip(&format!("-n {} link set {} type bridge_slave isolated {state}", layout.switch(), Layout::port(index)))
 }
 
-/// Gives a desktop that has a cable this address and no other.
+/// Replaces the address of a node that has a link.
 pub fn readdress(layout: &Layout, index: usize, address: std::net::Ipv4Addr) -> Result<()> {
     let namespace = layout.namespace(index);
     ip(&format!("-n {namespace} addr flush dev eth0 scope global"))?;
     ip(&format!("-n {namespace} addr add {address}/24 dev eth0"))?;
-    // It went with the address.
+    // The route was removed with the address.
     ip(&format!("-n {namespace} route replace default via {}", layout.gateway()))
 }
 
-/// Changes the packet filter of a desktop.
+/// Changes the packet filter of a node.
 pub fn filter(layout: &Layout, index: usize, rule: &str) -> Result<()> {
     ip(&format!("netns exec {} iptables -w {rule}", layout.namespace(index)))
 }
 
-/// Switches a desktop's port off: from then on not even a goodbye gets out.
+/// Takes a node's port down, so that not even a FIN or RST gets out.
 pub fn unplug(layout: &Layout, index: usize) -> Result<()> {
     ip(&format!("-n {} link set {} down", layout.switch(), Layout::port(index)))
 }
 
-/// Puts each group on a bridge of its own; the first one stays on the whole bridge.
+/// Puts each group on its own bridge; the first stays on the main bridge.
 pub fn cut(layout: &Layout, groups: &[&[usize]]) -> Result<()> {
-    // Who moves to a bridge must not meet there, for a moment, those who have yet to leave it.
+    // A node that moves to a bridge must not briefly meet nodes that have yet to leave it.
     for &index in groups.iter().skip(1).copied().flatten() {
         ip(&format!("-n {} link set {} nomaster", layout.switch(), Layout::port(index)))?;
     }
@@ -122,7 +122,7 @@ pub fn cut_one_way(layout: &Layout, from: usize, to: usize) -> Result<()> {
     ip(&format!("netns exec {} ebtables -A FORWARD -i {from} -o {to} -j DROP", layout.switch()))
 }
 
-/// Everybody back on the whole bridge, and nothing dropped. Desktops that were never switched on have no cable.
+/// Moves all nodes back to the main bridge and clears the drop rules. Nodes that were never switched on have no link.
 pub fn heal(layout: &Layout) -> Result<()> {
     for index in 1..=layout.desktops {
         if std::path::Path::new("/run/netns").join(layout.namespace(index)).exists() {

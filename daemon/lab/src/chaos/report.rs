@@ -160,7 +160,7 @@ impl Report {
         let mut until_s = duration_s;
         for fault in self.faults.iter_mut().rev() {
             fault.leader_back_s = timeline.leader_back(fault.at_s, until_s);
-            // Replicas that a workload removes after its last fault are not missing.
+            // Replicas that a workload removes after its last fault do not count as missing.
             let recovered_s = fault.recovery_s.map_or(until_s, |recovery_s| fault.healed_at_s + recovery_s);
             fault.replicas_back_s = timeline.replicas_back(fault.at_s, recovered_s);
             fault.downtime_s = downtime.as_ref().map(|downtime| downtime.between(fault.at_s, until_s));

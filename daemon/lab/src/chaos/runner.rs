@@ -137,7 +137,7 @@ impl Runner<'_> {
         Ok(())
     }
 
-    /// Fails if a daemon has ended that no fault has ended.
+    /// Fails if a daemon has exited without an injected fault.
     fn check_daemons_run(&self, step: &Stage, roles: &Roles) -> Result<()> {
         for node in self.cluster.bench.desktops().iter().filter(|node| node.is_on()) {
             let has_ended_it = |fault: &Fault| match fault {

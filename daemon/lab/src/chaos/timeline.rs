@@ -83,7 +83,7 @@ impl PodHistory {
 }
 
 impl Timeline {
-    /// Notes a node's claim to lead. `continues` says that its previous answer was such a claim.
+    /// Records a node's claim to lead. `continues` means that its previous answer was such a claim.
     pub fn leads(&mut self, node: &str, at_s: f64, continues: bool) {
         match self.leaders.iter_mut().rfind(|span| span.node == node).filter(|_| continues) {
             Some(span) => span.to_s = at_s,
@@ -91,7 +91,7 @@ impl Timeline {
         }
     }
 
-    /// Notes a pod as one node shows it, unless another node has shown a newer revision.
+    /// Records a pod as one node shows it, unless another node has shown a newer revision.
     pub fn see(&mut self, at_s: f64, pod: &Pod, state: PodState) {
         let metadata = &pod.metadata;
         let revision = metadata.resource_version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(0);
@@ -116,7 +116,7 @@ impl Timeline {
         }
     }
 
-    /// Notes a list of all pods at a revision. Older pods that it lacks were deleted.
+    /// Records a list of all pods at a revision. Older pods that it lacks were deleted.
     pub fn see_all(&mut self, at_s: f64, pods: &[Pod], revision: u64) {
         pods.iter().for_each(|pod| self.see(at_s, pod, pod.state()));
         let listed: std::collections::HashSet<_> =

@@ -50,7 +50,7 @@ impl Lab {
         self.site.base.join("lab.kubeconfig")
     }
 
-    /// Root runs the programs that the directory's files name, so nobody else may write there.
+    /// Root runs the programs that the directory's files name, so no other user may write there.
     fn check_access(&self) -> Result<()> {
         ensure!(nix::unistd::Uid::effective().is_root(), "a lab needs root: use sudo");
         let dir = &self.site.base;

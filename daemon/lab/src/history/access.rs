@@ -1,8 +1,8 @@
-//! The Kubernetes API as a client on a desktop reaches it: one request a connection, from inside that desktop's
-//! network, so that no cut of the bench's network stands between a client and its own desktop.
+//! A Kubernetes API client inside a node's network namespace, so that no partition separates it from its node. It sends one
+//! request per connection.
 //!
-//! Written on sockets for two reasons: it has to tell a request that never left (it did not happen) from one
-//! without an answer (nobody knows), and to end with the first byte that is missing.
+//! It uses raw sockets for two reasons: to distinguish a request that was never sent (no effect) from one without a response
+//! (unknown), and to fail on the first missing byte.
 
 use crate::bench::Bench;
 use crate::credentials::Credentials;
@@ -19,16 +19,16 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// On a desktop's own network a connection stands at once or not at all.
+/// Within a node's own network, a connection succeeds at once or never.
 const CONNECTS: Duration = Duration::from_secs(2);
-/// The API answers a write within 30 s or says that nobody knows.
+/// The API answers a write within 30 s, or reports that the outcome is unknown.
 const ANSWERS: Duration = Duration::from_secs(35);
-/// The longest answer, and the longest line of a watch.
+/// The size limit of a response, and of a watch line.
 const LONGEST: u64 = 16 << 20;
-/// The longest head of an answer.
+/// The size limit of a response's headers.
 const LONGEST_HEAD: u64 = 64 << 10;
 
-/// The way to every desktop's API.
+/// Access to every node's API.
 pub struct Access {
     kubeconfig: PathBuf,
     /// Read again when a certificate is refused, as after a rekey.
@@ -60,7 +60,7 @@ impl Trust {
     }
 }
 
-/// An answer that came whole.
+/// A complete response.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Answer {
     pub code: u16,
@@ -71,9 +71,9 @@ pub struct Answer {
 /// Why there is no answer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
-    /// The request never left.
+    /// The request was never sent.
     NotSent(String),
-    /// It may have been read.
+    /// The server may have received it.
     NoAnswer(String),
 }
 
@@ -87,7 +87,7 @@ impl std::fmt::Display for Failure {
 impl std::error::Error for Failure {}
 
 impl Access {
-    /// Reads the kubeconfig of the first desktop: its certificate and its token are the whole cluster's.
+    /// Reads the kubeconfig of the first node: its certificate and its token are the whole cluster's.
     pub fn to(bench: &Bench) -> Result<Self> {
         // The copy stays when the node is off, or has lost its disk.
         let kubeconfig = bench.layout().dir.join("kubeconfig");
@@ -100,7 +100,7 @@ impl Access {
         let desktops = bench.desktops().iter().map(|desktop| {
             let namespace = format!("/run/netns/{}", bench.layout().namespace(desktop.index()));
             let file = File::open(&namespace).with_context(|| format!("opening {namespace}"))?;
-            // Whatever its address is at the moment.
+            // The loopback works whatever the node's current address is.
             Ok((file, SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port)))
         });
         Ok(Self {
@@ -111,13 +111,13 @@ impl Access {
         })
     }
 
-    /// How many desktops there are; they are numbered from 1.
+    /// How many nodes there are; they are numbered from 1.
     #[must_use]
     pub fn desktops(&self) -> usize {
         self.desktops.len()
     }
 
-    /// Asks one desktop.
+    /// Sends a request to one node.
     pub fn ask(
         &self,
         desktop: usize,
@@ -201,7 +201,7 @@ impl Access {
         path: &str,
         body: Option<(&str, &Value)>,
     ) -> Result<()> {
-        // 1.0, so that the answer ends with the connection and comes in one piece.
+        // HTTP/1.0, so that the response is not chunked and ends with the connection.
         let mut request = format!(
             "{method} {path} HTTP/1.0\r\nAuthorization: Bearer {}\r\nAccept: application/json\r\n",
             self.trust().token

@@ -1,13 +1,12 @@
-//! The clients: each writes and reads through whatever desktop chance names, and has every request and its outcome
-//! recorded.
+//! The clients. Each writes and reads through random nodes, and records every request and its outcome.
 //!
-//! Three kinds of objects, for three kinds of promises:
-//! - `register-N`: few, contended, one field; created, compared and set, compared and deleted by everybody. What was
-//!   ordered must have happened in one order.
-//! - `log-GENERATION-N`: append-only; everybody merges fields of their own into them and nobody takes any away. A field that was
-//!   acknowledged, ordered or kept, is there for ever.
-//! - `thing-CLIENT-N`: one client's own; made, changed, perhaps deleted and perhaps made anew. What was acknowledged
-//!   last is what is there at the end.
+//! Three kinds of objects test three guarantees:
+//! - `register-N`: few, contended, one field. All clients create, compare-and-set and compare-and-delete them. Committed writes
+//!   must be linearizable.
+//! - `log-GENERATION-N`: append-only. All clients merge their own fields into them. An acknowledged field, whether committed or
+//!   stored locally, is never lost.
+//! - `thing-CLIENT-N`: owned by one client, which creates, changes, and perhaps deletes and recreates it. The last acknowledged
+//!   write is the final state.
 
 use super::access::{Access, Answer, Failure};
 use super::record::{Action, Fields, Outcome, Recorder, Version};
@@ -17,24 +16,23 @@ use std::collections::BTreeMap;
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Where all of it is; a namespace of its own keeps other objects out of lists and watches.
+/// A dedicated namespace keeps other objects out of lists and watches.
 pub const NAMESPACE: &str = "gaggle-chaos-writes";
 /// Objects of the contended kinds.
 const REGISTERS: usize = 3;
 const LOGS: usize = 2;
-/// How many fields a client adds to one generation of logs, so that no object, and with it the history, grows
-/// beyond all bounds.
+/// How many fields a client adds to one generation of logs, which bounds the size of objects and of the history.
 const GENERATION: usize = 12;
-/// How many things a client makes at most: the cluster's own size is not what is tried here.
+/// The limit on one client's things. Scale is not under test here.
 const THINGS: usize = 600;
-/// How fast a client can use up generations at most, for how many have to be made beforehand.
+/// The highest rate at which a client uses up generations, which determines how many are created beforehand.
 const GENERATIONS_PER_MINUTE: usize = 12;
 /// Between two requests of one client.
 const THINKS_MS: (u64, u64) = (10, 120);
-/// What the product says to a write that it could not order.
+/// Part of the warning for a write that was stored locally but not committed.
 const KEPT: &str = "kept as intent";
 
-/// Ends a run for everybody who waits on it.
+/// The stop signal of a run.
 #[derive(Debug, Default)]
 pub struct Stop {
     stopped: Mutex<bool>,
@@ -42,7 +40,7 @@ pub struct Stop {
 }
 
 impl Stop {
-    /// From now on.
+    /// Signals the end of the run.
     pub fn stop(&self) {
         *self.stopped.lock().unwrap_or_else(PoisonError::into_inner) = true;
         self.rung.notify_all();
@@ -52,7 +50,7 @@ impl Stop {
         self.wait(Duration::ZERO)
     }
 
-    /// Waits so long, or until the end of the run; whether that has come.
+    /// Waits for this long or until the run ends. Returns whether it has ended.
     pub fn wait(&self, time: Duration) -> bool {
         let stopped = self.stopped.lock().unwrap_or_else(PoisonError::into_inner);
         let waited = self.rung.wait_timeout_while(stopped, time, |stopped| !*stopped);
@@ -66,7 +64,7 @@ pub fn generations(run: Duration) -> usize {
     1 + usize::try_from(run.as_secs()).unwrap_or(usize::MAX / 60) * GENERATIONS_PER_MINUTE / 60
 }
 
-/// Makes what clients share, before anything goes wrong.
+/// Creates the shared objects, before the first fault.
 pub fn prepare(access: &Access, generations: usize) -> anyhow::Result<()> {
     let space = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}});
     let mut made = vec![("/api/v1/namespaces".to_owned(), space)];
@@ -99,11 +97,12 @@ fn body(name: &str, fields: &Fields, expects: Option<&Version>) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": fields})
 }
 
-/// Tries, when all is whole again, whether every contended object can still be written: an object that answers every
-/// write with a conflict loses nothing that was acknowledged, and is of no use.
+/// Checks after healing that every contended object is still writable. One that refuses every write with a conflict loses no
+/// acknowledged data, but is useless.
 ///
 /// # Errors
-/// Names the first that cannot.
+///
+/// Names the first that is not.
 pub fn probe(access: &Access, recorder: &Recorder, number: usize, deadline: Duration) -> anyhow::Result<()> {
     let seed = Seed::new(0);
     let mut client = Client::new(access, recorder, number, &seed, 1);
@@ -144,7 +143,7 @@ pub struct Client<'a> {
     thing: Thing,
     generations: usize,
     appended: usize,
-    /// Makes every value one of its kind.
+    /// Makes every written value unique.
     written: usize,
 }
 
@@ -155,12 +154,12 @@ struct Thing {
     changes: usize,
     /// Its last acknowledged version.
     version: Option<Version>,
-    /// Nobody knows, or not yet, what it is: it is left as it is.
+    /// Its state is unknown, at least for now, so the client leaves it alone.
     abandoned: bool,
 }
 
 impl<'a> Client<'a> {
-    /// A client whose choices the seed alone makes.
+    /// A client whose choices depend only on the seed.
     #[must_use]
     pub fn new(
         access: &'a Access,
@@ -191,7 +190,7 @@ impl<'a> Client<'a> {
         self.perform(Action::List { at_least });
     }
 
-    /// Most reads go on from what the client has seen; some do not care, as kubectl's.
+    /// Most reads require the client's last seen revision. Some do not, like kubectl's.
     fn at_least(&mut self) -> Option<u64> {
         (self.session > 0 && !self.seed.percent(20)).then_some(self.session)
     }
@@ -201,7 +200,7 @@ impl<'a> Client<'a> {
         format!("c{}-{}", self.number, self.written)
     }
 
-    /// Reads a register and sets it if nobody has done so meanwhile.
+    /// Reads a register and then does a compare-and-set.
     fn register(&mut self) {
         let name = format!("register-{}", self.seed.below(REGISTERS));
         let at_least = self.at_least();
@@ -254,7 +253,7 @@ impl<'a> Client<'a> {
         };
         let deletes = matches!(action, Action::Delete { .. });
         match self.perform(action) {
-            // The same name again: another object, whatever the documents remember of the old one.
+            // Reuse the name: it must be a new object, whatever the documents retain of the old one.
             Outcome::Ordered { .. } if deletes && self.seed.percent(60) => {
                 self.thing = Thing { number: self.thing.number, ..Thing::default() };
             }
@@ -263,7 +262,7 @@ impl<'a> Client<'a> {
                 self.thing.abandoned = version.is_none();
                 self.thing.version = version;
             }
-            // Not there yet for a desktop that lags: tried again later, through another one.
+            // A lagging node may not have it yet. Retry later through another node.
             Outcome::Refused { .. } => {}
             _ => self.thing.abandoned = true,
         }
@@ -281,7 +280,7 @@ impl<'a> Client<'a> {
             _ => 0,
         };
         self.session = match &outcome {
-            // The group was founded anew without what this client was shown: it begins anew as well.
+            // The group recovered into a new epoch without this client's revision, so the client starts over.
             Outcome::Refused { code: 410, .. } => 0,
             _ => self.session.max(seen),
         };
@@ -289,7 +288,7 @@ impl<'a> Client<'a> {
     }
 }
 
-/// Carries one action out and says what came of it.
+/// Performs one action and returns its outcome.
 #[must_use]
 pub fn ask(access: &Access, desktop: usize, action: &Action) -> Outcome {
     let at = |name: &str| format!("{}/{name}", collection());
@@ -325,7 +324,7 @@ pub fn ask(access: &Access, desktop: usize, action: &Action) -> Outcome {
     outcome(action, answer)
 }
 
-/// What an answer means.
+/// Classifies a response.
 fn outcome(action: &Action, answer: Result<Answer, Failure>) -> Outcome {
     let answer = match answer {
         Ok(answer) => answer,
@@ -352,7 +351,7 @@ fn outcome(action: &Action, answer: Result<Answer, Failure>) -> Outcome {
             None => Outcome::Ordered { version: version(&answer.body) },
         },
         (404, Action::Get { .. }) => Outcome::Absent,
-        // 500 and 504 are said where a write may have happened.
+        // With 500 and 504, a write may have happened.
         (code @ (500 | 504), _) => Outcome::Unknown { code, why: message() },
         (code, _) => Outcome::Refused { code, why: message() },
     }
@@ -373,10 +372,10 @@ pub fn version(object: &Value) -> Option<Version> {
     })
 }
 
-/// What every namespace has without anybody's asking.
+/// Created automatically in every namespace.
 pub const NOT_OURS: &str = "kube-root-ca.crt";
 
-/// A list as the API writes it, without what no client made.
+/// Parses a list, without the objects that no client created.
 #[must_use]
 pub fn listed(list: &Value) -> Option<(u64, BTreeMap<String, Version>)> {
     let revision = list["metadata"]["resourceVersion"].as_str()?.parse().ok()?;

@@ -1,8 +1,7 @@
-//! Histories: what clients did on a bench while desktops died, and whether what they were answered was kept.
+//! Histories: what clients did while faults were injected, and whether the guarantees held.
 //!
-//! [`record`] says what a history is made of, [`access`] talks to the API, [`clients`] and [`watchers`] make
-//! histories, [`work`] brings along pods that leave traces outside of the product, and [`check`] judges what was
-//! recorded. Judging is pure: a history in a file can be judged again.
+//! [`record`] defines a history, [`access`] calls the API, [`clients`] and [`watchers`] produce histories, [`work`] runs pods
+//! that keep records outside gaggle, and [`check`] checks the result. Checking is pure, so a saved history can be checked again.
 
 pub mod access;
 mod api;

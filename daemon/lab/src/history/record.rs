@@ -16,7 +16,7 @@ pub const MAX_ENTRIES: usize = 2_000_000;
 /// The data of a ConfigMap.
 pub type Fields = BTreeMap<String, String>;
 
-/// An object as somebody saw it.
+/// An object as a client saw it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Version {
     pub uid: String,
@@ -91,14 +91,14 @@ impl Action {
     }
 }
 
-/// What came of it.
+/// The outcome of an action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "lowercase")]
 pub enum Outcome {
-    /// A write that was acknowledged as ordered. A deletion may tell no version.
+    /// A write that was acknowledged as committed. A deletion may return no version.
     Ordered { version: Option<Version> },
-    /// A write that was acknowledged with a `Warning:`: kept as intent, not ordered yet. `uid`: of which
-    /// object, as the desktop that keeps it knows it.
+    /// A write that was acknowledged with a `Warning:`: stored locally, not yet committed. `uid` is the object's, as known to the
+    /// node that stored it.
     Kept {
         warning: String,
         #[serde(default)]
@@ -106,26 +106,26 @@ pub enum Outcome {
     },
     /// A read that found the object.
     Found { version: Version },
-    /// A read that was told that there is none.
+    /// A read that found no object.
     Absent,
     /// A list.
     Listed { revision: u64, items: BTreeMap<String, Version> },
-    /// It did not happen, and the answer says so (or the request never left).
+    /// It had no effect: it was refused, or never sent.
     Refused { code: u16, why: String },
-    /// Nobody knows: 504, 500, or (code 0) no whole answer.
+    /// The outcome is unknown: 504, 500, or (code 0) an incomplete response.
     Unknown { code: u16, why: String },
 }
 
-/// What a watch told.
+/// What a watcher received.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum Told {
-    /// A new beginning: everything as it was listed at this revision.
+    /// A full list at this revision, from which the watch restarts.
     Listed {
         revision: u64,
         items: BTreeMap<String, Version>,
     },
-    /// The stream was opened (again) behind this revision.
+    /// The stream was opened or reopened after this revision.
     Opened {
         after: u64,
     },
@@ -142,9 +142,9 @@ pub enum Told {
         name: String,
         version: Version,
     },
-    /// 410: what follows is a new beginning.
+    /// 410: a new list follows.
     Expired,
-    /// The stream broke or was not to be had.
+    /// The stream broke or could not be opened.
     Ended {
         why: String,
     },
@@ -174,12 +174,12 @@ pub enum Entry {
         #[serde(flatten)]
         told: Told,
     },
-    /// What was done to the bench.
+    /// An injected fault.
     Fault {
         at_us: u64,
         what: String,
     },
-    /// What a desktop held when all was whole again.
+    /// A node's state after healing.
     Final {
         at_us: u64,
         desktop: usize,
@@ -207,7 +207,7 @@ impl History {
     }
 }
 
-/// Takes down entries as they happen, in memory and in a file.
+/// Records entries as they happen, in memory and in a file.
 #[derive(Debug)]
 pub struct Recorder {
     began: Instant,
@@ -231,7 +231,7 @@ impl Recorder {
         Ok(Self { began: Instant::now(), path: path.to_owned(), inner: Mutex::new(inner) })
     }
 
-    /// Notes that a client is about to ask, before anything is sent.
+    /// Records an invocation, before anything is sent.
     pub fn invoke(&self, client: usize, desktop: usize, action: &Action) -> usize {
         let mut inner = self.lock();
         let op = inner.next_op;
@@ -240,22 +240,22 @@ impl Recorder {
         op
     }
 
-    /// Notes what a client was answered, after the answer was read.
+    /// Records an outcome, after the response was read.
     pub fn complete(&self, op: usize, outcome: &Outcome) {
         self.lock().push(Entry::Complete { at_us: self.now_us(), op, outcome: outcome.clone() });
     }
 
-    /// Notes what a watch told.
+    /// Records a watch event.
     pub fn watched(&self, watcher: usize, desktop: usize, told: Told) {
         self.lock().push(Entry::Watch { at_us: self.now_us(), watcher, desktop, told });
     }
 
-    /// Notes what was done to the bench.
+    /// Records an injected fault.
     pub fn fault(&self, what: &str) {
         self.lock().push(Entry::Fault { at_us: self.now_us(), what: what.to_owned() });
     }
 
-    /// Notes what a desktop holds at the end.
+    /// Records a node's final state.
     pub fn last(&self, desktop: usize, items: BTreeMap<String, Version>) {
         self.lock().push(Entry::Final { at_us: self.now_us(), desktop, items });
     }
@@ -286,7 +286,7 @@ impl Recorder {
 }
 
 impl Inner {
-    /// An error of the disk is told at the end: clients have better things to do.
+    /// A disk error is reported at the end, so that clients are not disturbed.
     fn push(&mut self, entry: Entry) {
         let written = serde_json::to_writer(&mut self.file, &entry).map_err(std::io::Error::from);
         if let Err(error) = written.and_then(|()| self.file.write_all(b"\n")) {

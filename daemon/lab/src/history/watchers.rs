@@ -1,5 +1,4 @@
-//! The watchers: each lists once and then follows every change, through whatever desktop chance names, going on from
-//! the last revision that it was told wherever a stream ends.
+//! The watchers. Each lists once and then watches through random nodes, resuming from its last revision when a stream ends.
 
 use super::access::Access;
 use super::clients::{NOT_OURS, Stop, collection, listed, version};
@@ -10,11 +9,11 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long one stream goes on: long enough to live through a fault, short enough to move between desktops.
+/// How long one stream goes on: long enough to live through a fault, short enough to move between nodes.
 const STREAM_S: u64 = 6;
 /// A stream that is silent for so long beyond its end is broken.
 const SILENCE: Duration = Duration::from_secs(STREAM_S + 4);
-/// Between attempts while a desktop is down.
+/// Between attempts while a node is down.
 const RETRY: Duration = Duration::from_millis(50);
 
 /// One watcher.
@@ -23,18 +22,18 @@ pub struct Watcher<'a> {
     recorder: &'a Recorder,
     number: usize,
     seed: Seed,
-    /// The last revision that it was told; none before a list.
+    /// The last revision that it received; `None` before a list.
     told: Option<u64>,
 }
 
 impl<'a> Watcher<'a> {
-    /// A watcher whose choices the seed alone makes.
+    /// A watcher whose choices depend only on the seed.
     #[must_use]
     pub fn new(access: &'a Access, recorder: &'a Recorder, number: usize, seed: &Seed) -> Self {
         Self { access, recorder, number, seed: seed.part("watcher", number), told: None }
     }
 
-    /// Follows until it has been told of the object of this name, or `stop` rings; whether it was told.
+    /// Watches until it sees the object of this name, or until `stop`. Returns whether it saw the object.
     pub fn run(&mut self, last: &str, stop: &Stop) -> bool {
         while self.recorder.has_room() {
             let desktop = 1 + self.seed.below(self.access.desktops());
@@ -119,7 +118,7 @@ fn event(line: &Value) -> Result<(String, Told)> {
     })
 }
 
-/// What one desktop holds, for the end of a history.
+/// What one node holds, for the end of a history.
 pub fn holds(access: &Access, desktop: usize) -> Result<BTreeMap<String, Version>> {
     let answer = access.ask(desktop, "GET", &collection(), None)?;
     match listed(&answer.body) {

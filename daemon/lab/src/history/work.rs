@@ -1,5 +1,5 @@
-//! Work that goes on beside the clients: a Job, a Deployment, a StatefulSet and single pods, whose containers write down
-//! on the machine's disk, past the product, that they began, that they run, and that they ended.
+//! Workloads beside the clients: a Job, a Deployment, a StatefulSet and bare pods. Their containers record starts, heartbeats and
+//! exits on the machine's disk, bypassing gaggle.
 
 use super::access::Access;
 use super::check::lives::lives;
@@ -30,20 +30,20 @@ const SET: &str = "db";
 const MEMBERS: usize = 2;
 /// Pods of the Job at once.
 const PARALLELISM: usize = 2;
-/// What one index takes of a run on a machine that does much besides, and the pause between single pods.
+/// The run time allowed per index on a busy machine, and the pause between bare pods.
 const INDEX: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_secs(4);
 /// Single pods of a run.
 const SINGLES: usize = 200;
-/// One stream of the watches here, its silence, and the pause before another desktop is tried.
+/// One stream of the watches here, its silence, and the pause before another node is tried.
 const STREAM_S: u64 = 6;
 const SILENCE: Duration = Duration::from_secs(STREAM_S + 4);
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Writes down its beginning, with the binding by which it began, and its end; each line is one write, so that none is torn.
+/// Records its start, with its binding, and its end. Each line is one write, so none is torn.
 const LINE: &str = "echo start $POD $ATTEMPT >> /out/$WHAT; sleep 1; echo end $POD >> /out/$WHAT";
 
-/// Says again and again which container it is and what the machine's clock shows.
+/// Writes heartbeats with the container's id and the machine's clock.
 const ALIVE: &str = "self=$(cat /proc/sys/kernel/random/uuid)
 while true; do echo \"$self $(cut -d' ' -f1 /proc/uptime)\" >> /out/$(hostname); sleep 0.5; done";
 
@@ -51,13 +51,13 @@ while true; do echo \"$self $(cut -d' ' -f1 /proc/uptime)\" >> /out/$(hostname);
 #[derive(Debug)]
 pub struct Work {
     dir: PathBuf,
-    /// Where identities write.
+    /// Where at-most-once pods write.
     identities: PathBuf,
     completions: usize,
     seen: Mutex<Seen>,
 }
 
-/// What the API said while it went on.
+/// What the API reported during the run.
 #[derive(Debug, Default)]
 struct Seen {
     completed_at: BTreeMap<usize, u64>,
@@ -112,8 +112,7 @@ impl Work {
         pod
     }
 
-    /// Makes single pods through any desktop, until the run ends. Whether one is made is not what is judged, but
-    /// that none begins twice.
+    /// Creates bare pods through any node until the run ends. Creation may fail; the check is that none starts twice.
     pub fn make_singles(&self, access: &Access, seed: &Seed, stop: &Stop) {
         let mut seed = seed.part("singles", 0);
         for number in 0..SINGLES {
@@ -128,7 +127,7 @@ impl Work {
         }
     }
 
-    /// Follows the Job and its pods through any desktop, until the run ends.
+    /// Follows the Job and its pods through any node, until the run ends.
     pub fn follow(&self, access: &Access, seed: &Seed, stop: &Stop) {
         std::thread::scope(|scope| {
             scope.spawn(|| self.follow_kind(access, &jobs(), seed.part("jobs", 0), stop));
@@ -140,7 +139,7 @@ impl Work {
         let mut after = None;
         loop {
             let desktop = 1 + seed.below(access.desktops());
-            // Whatever ends a stream, another one goes on from where it was; what it was does not matter here.
+            // The next stream resumes from the same revision, so the error does not matter.
             let _ = self.stream(access, desktop, path, &mut after);
             if stop.wait(RETRY) {
                 return;
@@ -186,7 +185,7 @@ impl Work {
         }
     }
 
-    /// Waits until all of it has come to its end, and says what it left behind.
+    /// Waits until all workloads have finished, and returns their records.
     pub fn end(&self, bench: &Bench) -> Result<Evidence> {
         let access = Access::to(bench)?;
         let job = poll(FINISHES_WITHIN, "the Job to complete", || {

@@ -14,7 +14,7 @@ pub(crate) enum Action {
     Node(Fault),
     /// A power cut that also loses unsynced data.
     PowerLoss(Vec<Who>),
-    /// So many writes per second.
+    /// The limit in writes per second.
     SlowDisk(Vec<Who>, u32),
     Overload(Overload),
     Pods(PodFault),

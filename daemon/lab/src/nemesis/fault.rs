@@ -1,10 +1,10 @@
-//! What can go wrong with a flock, and what of it can go wrong at the same time.
+//! The kinds of faults, and which of them can be combined.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
-/// A desktop by its part in the flock at the moment of the fault.
+/// A node, by its role in the cluster at the time of the fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Who {
     Leader,
@@ -16,40 +16,40 @@ pub enum Who {
     Node(usize),
 }
 
-/// One thing that goes wrong.
+/// One fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fault {
-    /// Daemons are killed; engines and containers go on.
+    /// Daemons are killed; engines and containers keep running.
     Kill(Vec<Who>),
     /// All daemons are killed at the same time.
     KillAll,
-    /// All processes of a desktop die, and its kernel says so.
+    /// All processes of a node die, and its kernel closes their connections.
     Crash(Vec<Who>),
-    /// The same, in silence.
+    /// The same, but peers get no notice.
     PowerCut(Vec<Who>),
-    /// It leaves as its owner asks it to.
+    /// A graceful leave.
     Leave(Who),
-    /// The lid is closed: silent, and nothing on it moves.
+    /// Suspend: the link is down and all processes are frozen.
     Sleep(Vec<Who>),
-    /// Only those of one group hear each other.
+    /// A network partition into these groups.
     Cut(Vec<Vec<Who>>),
-    /// What the first ones send never reaches the second ones.
+    /// Packets from the first nodes never reach the second ones.
     OneWay(Vec<Who>, Vec<Who>),
-    /// Its cable goes out and in, so many times.
+    /// Its link goes down and up this many times.
     Flap(Who, usize),
-    /// Of a hundred packets so many are lost, everywhere.
+    /// This percentage of packets is lost on all links.
     Lossy(usize),
-    /// They get other addresses.
+    /// The nodes get new addresses.
     Readdress(Vec<Who>),
-    /// Its clock is suddenly so many minutes ahead, or behind.
+    /// Its clock jumps by this many minutes.
     Clock(Who, i64),
     /// The disk under the daemon's data is full.
     FullDisk(Vec<Who>),
-    /// The disk under the daemon's data has an error and can only be read from then on.
+    /// The disk under the daemon's data has an error and turns read-only.
     ReadOnlyDisk(Who),
-    /// Its engine answers nobody.
+    /// Its engine hangs.
     StuckEngine(Who),
-    /// It has so many hundredths of a processor.
+    /// It is limited to this percentage of one CPU.
     Starve(Who, u32),
     /// Every frame between two nodes takes this long.
     Delay(Duration),
@@ -62,7 +62,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// How many desktops it takes out of the flock, or may.
+    /// How many nodes it can take out of the cluster.
     #[must_use]
     pub fn takes(&self, desktops: usize) -> usize {
         match self {
@@ -86,7 +86,7 @@ impl Fault {
         }
     }
 
-    /// The desktops that it is done to; none for what is done to the network or to all.
+    /// The nodes that it targets; none for a fault of the network or of all nodes.
     #[must_use]
     pub fn of(&self) -> Vec<Who> {
         match self {
@@ -113,14 +113,14 @@ impl Fault {
         }
     }
 
-    /// Whether it is done to the network.
+    /// Whether it is a network fault.
     #[must_use]
     pub fn is_of_network(&self) -> bool {
         matches!(self, Self::Cut(_) | Self::OneWay(..) | Self::Flap(..) | Self::Lossy(_) | Self::Delay(_))
     }
 
-    /// Whether the desktop goes on with its containers and cannot end them in time. What has to run at most once in the
-    /// whole flock is safe only while such a desktop is heard.
+    /// Whether the node keeps running its containers but cannot kill them in time. At-most-once pods are safe only while such a
+    /// node stays connected.
     #[must_use]
     pub fn hinders_ending(&self) -> bool {
         matches!(
@@ -129,8 +129,8 @@ impl Fault {
         )
     }
 
-    /// Whether the two can be there together: one desktop does not fail twice at once, a second fault of the network
-    /// would undo the first, and who cannot end its containers is not cut off besides.
+    /// Whether the two can be combined: a node has one fault at a time, a second network fault would undo the first, and a node
+    /// that cannot fence is not also partitioned off.
     #[must_use]
     pub fn goes_with(&self, other: &Self) -> bool {
         let (ours, theirs) = (self.of(), other.of());

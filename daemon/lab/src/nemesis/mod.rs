@@ -1,4 +1,5 @@
-//! The nemesis: what goes wrong on a bench, and when. [`plan`] decides by a seed and is pure, [`act`] carries it out.
+//! The nemesis, which injects faults into a test cluster. [`plan`] derives a schedule from a seed and is pure; [`act`] executes
+//! it.
 
 pub mod act;
 pub(crate) mod action;

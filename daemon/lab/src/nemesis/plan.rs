@@ -1,5 +1,4 @@
-//! A schedule of faults from a seed. Pure; it names desktops by their part in the flock, since nobody knows
-//! beforehand who will lead.
+//! A schedule of faults from a seed. Pure. It names nodes by role, since the leader is not known in advance.
 
 use super::action::Action;
 use super::fault::{Fault, Who};
@@ -10,25 +9,23 @@ use clap::ValueEnum;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-/// How long a fault lasts, and how long the bench is left alone afterwards.
+/// How long a fault lasts, and the pause afterwards.
 const HOLDS_MS: (u64, u64) = (1500, 8000);
 const CALM_MS: (u64, u64) = (500, 4000);
-/// A fault that lasts longer than anybody waits for whoever is silent: what it ran is made anew elsewhere.
+/// A fault that outlasts all failure timeouts, so that the node's pods are replaced elsewhere.
 const HOLDS_LONG_MS: (u64, u64) = (13_000, 18_000);
-/// How often a desktop's cable goes out and in again, and how long it is in either state.
+/// How often a node's link goes down and up.
 const FLAPS: (usize, usize) = (3, 6);
-/// Of a hundred packets, those that a bad network loses; and a starved desktop's hundredths of a processor.
+/// The percentage of packets that a bad network loses, and of one CPU that a starved node gets.
 const LOSSES: (usize, usize) = (5, 20);
 const HUNDREDTHS: (usize, usize) = (4, 12);
 /// How far a clock jumps at most, in minutes: a day and a half.
 const JUMP: usize = 36 * 60;
-/// Of a hundred steps: those with two faults at once, those that last long, and those after which the flock need not
-/// be whole again before the next.
+/// Percentages of steps: with two faults at once, with a long fault, and without a wait for recovery before the next.
 const DOUBLE: usize = 25;
 const LONG: usize = 12;
 const HASTY: usize = 40;
-/// Of a hundred trials, those on desktops whose clock can be set, and those with a disk for the data alone: either
-/// makes a desktop slower.
+/// Percentages of trials with a settable clock, and with a separate data disk. Either slows a node down.
 const OWN_CLOCKS: usize = 35;
 const OWN_DISKS: usize = 35;
 
@@ -37,7 +34,7 @@ const DELAYS_MS: (u64, u64) = (20, 200);
 
 /// A pod is picked by a number up to this, which most replica counts divide.
 const PICKS: usize = 30;
-/// Of a hundred faults of pods, those that hit all that match.
+/// The percentage of pod faults that hit all matching pods.
 const ALL_PODS: usize = 20;
 
 /// A kind of fault in a random schedule.
@@ -118,7 +115,7 @@ pub(crate) struct Choices {
     pub recovery: Duration,
 }
 
-/// What desktops have to be given before their daemons start, for what the plan does to them.
+/// What the plan needs of the nodes before their daemons start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Fitting {
     pub own_clock: bool,
@@ -137,13 +134,13 @@ impl Fitting {
     }
 }
 
-/// Faults that are there together, and what follows on them.
+/// Faults that are in effect together, and what follows them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     pub faults: Vec<Fault>,
     pub holds: Duration,
     pub calm: Duration,
-    /// Whether the flock has to be whole again before the next step.
+    /// Whether the cluster must recover before the next step.
     pub whole: bool,
 }
 
@@ -160,7 +157,7 @@ pub struct Plan {
     pub steps: Vec<Step>,
 }
 
-/// The schedule for a flock of this size: steps until their times fill `time`, at least one.
+/// The schedule for a cluster of this size: steps until their times fill `time`, at least one.
 #[must_use]
 pub fn plan(seed: &Seed, desktops: usize, time: Duration) -> Plan {
     let mut seed = seed.part("nemesis", desktops);
@@ -220,7 +217,7 @@ fn step(seed: &mut Seed, choices: &Choices) -> Stage {
     }
 }
 
-/// The most that may be gone while the rest still orders writes.
+/// The most nodes that can be lost while the rest keeps quorum.
 fn minority(desktops: usize) -> usize {
     (desktops.max(1) - 1) / 2
 }
@@ -239,7 +236,7 @@ fn kind(seed: &mut Seed, kinds: &[Kind]) -> Kind {
 fn action(seed: &mut Seed, choices: &Choices) -> Action {
     let desktops = choices.hosts;
     let everybody: Vec<Who> = std::iter::once(Who::Leader).chain((0..desktops - 1).map(Who::Other)).collect();
-    // Half of the faults that pick single desktops pick the leader among them.
+    // Half of the faults that pick single nodes pick the leader among them.
     let few = |seed: &mut Seed| {
         let count = 1 + seed.below(minority(desktops).max(1));
         let mut picked = seed.shuffled(everybody.clone());
@@ -273,7 +270,7 @@ fn action(seed: &mut Seed, choices: &Choices) -> Action {
             let mut rest = everybody.clone();
             rest.retain(|who| !minority.contains(who));
             let mut groups = vec![rest, minority];
-            // In a third of the cuts nobody has a majority.
+            // In a third of the partitions, no side has a majority.
             if desktops > 3 && seed.percent(33) && groups[1].len() > 1 {
                 let lone = groups[0].pop();
                 groups.push(lone.into_iter().collect());
@@ -290,7 +287,7 @@ fn action(seed: &mut Seed, choices: &Choices) -> Action {
         }
         Kind::Flap => Fault::Flap(few(seed)[0], from(seed, FLAPS)),
         Kind::Lossy => Fault::Lossy(from(seed, LOSSES)),
-        // In half of the cases all at once, as where the server that hands them out was replaced.
+        // In half of the cases all at once, as when the DHCP server is replaced.
         Kind::Readdress if seed.percent(50) => Fault::Readdress(everybody),
         Kind::Readdress => Fault::Readdress(few(seed)),
         Kind::Clock => {

@@ -1,4 +1,4 @@
-//! Requests to a desktop's daemon without kubectl's own start and discovery, for what is timed.
+//! Requests to a node's daemon without kubectl's own start and discovery, for what is timed.
 
 use crate::bench::{Desktop, Outcome};
 use anyhow::{Result, ensure};

@@ -1,4 +1,4 @@
-//! What suites ask of the Kubernetes API, through kubectl on a desktop.
+//! Kubernetes API helpers for test suites, through kubectl on a node.
 
 use crate::bench::{Bench, Desktop, poll};
 use anyhow::{Context, Result, bail, ensure};
@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Long enough for any change to show on a machine that runs two benches at once.
+/// Long enough for any change to show on a machine that runs two test clusters at once.
 pub const SOON: Duration = Duration::from_secs(60);
-/// Long enough for a dead desktop to be noticed and its pods to be made again elsewhere.
+/// Long enough for a dead node to be detected and its pods to be replaced elsewhere.
 pub const RECOVERS: Duration = Duration::from_secs(150);
 
 /// A pod that runs this shell line.
@@ -17,7 +17,7 @@ pub fn pod(name: &str, line: &str) -> String {
     pod_on(name, None, "busybox", line)
 }
 
-/// A pod that runs this shell line, on one desktop if it is named.
+/// A pod that runs this shell line, on one node if it is named.
 #[must_use]
 pub fn pod_on(name: &str, node: Option<&str>, image: &str, line: &str) -> String {
     json!({
@@ -36,7 +36,7 @@ pub fn pod_on(name: &str, node: Option<&str>, image: &str, line: &str) -> String
     .to_string()
 }
 
-/// A Deployment of so many replicas that do nothing for long.
+/// A Deployment of this many idle replicas.
 #[must_use]
 pub fn deployment(name: &str, replicas: usize) -> String {
     json!({
@@ -61,8 +61,8 @@ pub fn deployment(name: &str, replicas: usize) -> String {
     .to_string()
 }
 
-/// A Deployment whose pods wait five minutes for a desktop that does not answer, as Kubernetes' own do: for what must
-/// outlive the restart of a daemon, however slow the machine is.
+/// A Deployment whose pods tolerate an unreachable node for five minutes, as in Kubernetes. For pods that must survive a daemon
+/// restart on a slow machine.
 #[must_use]
 pub fn patient_deployment(name: &str, replicas: usize) -> String {
     let tolerations = json!([{
@@ -75,8 +75,7 @@ pub fn patient_deployment(name: &str, replicas: usize) -> String {
     )
 }
 
-/// A manifest that kubectl reads as YAML: what begins with a brace it takes for JSON, also where it is YAML's flow
-/// style.
+/// Makes kubectl read a manifest as YAML. It takes input that begins with a brace for JSON, even in YAML's flow style.
 #[must_use]
 pub fn as_yaml(manifest: &str) -> String {
     format!("---\n{manifest}")
@@ -88,7 +87,7 @@ impl Desktop {
         self.kubectl_with("apply -f -", &as_yaml(manifest))?.ok()
     }
 
-    /// An object as it is now, as this desktop's daemon serves it.
+    /// An object as it is now, as this node's daemon serves it.
     pub fn get(&self, kind: &str, name: &str) -> Result<Value> {
         self.kubectl(&format!("get {kind} {name} -o json"))?.json()
     }
@@ -128,7 +127,7 @@ impl Desktop {
         })
     }
 
-    /// Makes a config map, which must be ordered: with a quorum, not kept.
+    /// Creates a ConfigMap, which must be committed and not just stored locally.
     pub fn write(&self, name: &str) -> Result<()> {
         let made = self.kubectl(&format!("create configmap {name} --from-literal=a={name}"))?;
         ensure!(made.success() && !made.stderr.contains("Warning"), "{name} was not ordered: {made}");
@@ -172,7 +171,7 @@ impl Desktop {
 }
 
 impl Bench {
-    /// Waits until each of these config maps is on each of these desktops.
+    /// Waits until each of these config maps is on each of these nodes.
     #[track_caller]
     pub fn everywhere(&self, members: &[usize], names: &[String]) -> Result<()> {
         self.wait_until(SOON, "everything written to be on every desktop", || {
@@ -188,7 +187,7 @@ impl Bench {
     }
 }
 
-/// Whether a pod is ready and not on its way out.
+/// Whether a pod is ready and not terminating.
 #[must_use]
 pub fn is_ready(pod: &Value) -> bool {
     let conditions = pod["status"]["conditions"].as_array().cloned().unwrap_or_default();
@@ -196,13 +195,13 @@ pub fn is_ready(pod: &Value) -> bool {
         && conditions.iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
 }
 
-/// Which desktop a pod is on.
+/// Which node a pod is on.
 #[must_use]
 pub fn node_of(pod: &Value) -> String {
     pod["spec"]["nodeName"].as_str().unwrap_or_default().to_owned()
 }
 
-/// Where pods are and how they do, for messages.
+/// The pods' nodes and states, for messages.
 #[must_use]
 pub fn summary(pods: &[Value]) -> String {
     let line = |pod: &Value| {

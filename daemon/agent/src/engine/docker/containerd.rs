@@ -1,5 +1,5 @@
 //! The root directory of Docker's containerd, which holds images and writable layers in the containerd image store. Docker's
-//! `data-root` does not move it, and neither API tells where it is.
+//! `data-root` does not move it, and neither API reports it.
 
 use bollard::models::SystemInfo;
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};

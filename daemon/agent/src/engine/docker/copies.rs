@@ -15,9 +15,9 @@ use std::time::SystemTime;
 use tar::{EntryType, Header};
 use tokio_util::io::ReaderStream;
 
-/// What is copied into one container at most.
+/// The limit on bytes copied into one container.
 const MAX_BYTES: u64 = 256 << 20;
-/// What an entry counts for besides its content.
+/// The overhead counted per entry.
 const ENTRY_BYTES: u64 = 16 << 10;
 const CHUNK_BYTES: usize = 64 << 10;
 /// The bits of Go's file mode that a regular file lacks.
@@ -147,7 +147,7 @@ fn within_limit(mut copies: Vec<Copy>) -> Vec<Copy> {
     copies
 }
 
-/// Writes an archive of new directories and of the copies, all of them the owner's.
+/// Writes an archive of new directories and of the copies, all owned by `owner`.
 fn pack(to: impl Write, parents: &[PathBuf], copies: &[Copy], (user, group): (u64, u64)) -> io::Result<()> {
     let mut archive = tar::Builder::new(to);
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();

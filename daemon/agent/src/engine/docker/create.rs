@@ -6,7 +6,7 @@ use bollard::models::{ContainerCreateBody, HostConfig, ResourcesUlimits};
 use bollard::query_parameters::CreateContainerOptions;
 use std::path::Path;
 
-/// The first API version that tells recursive read-only mounts from others: Docker 25.
+/// The first API version that distinguishes recursive read-only mounts: Docker 25.
 const RECURSIVE_READ_ONLY_SINCE: (usize, usize) = (1, 44);
 
 /// The first in which a container without IPv6 addresses still has `::1`: Docker 26.
@@ -94,7 +94,7 @@ impl Docker {
         Ok(self.client.create_container(Some(options), body).await.map_err(self.error_of())?.id)
     }
 
-    /// Docker runs a container without a security module that the kernel lacks, and says nothing.
+    /// Docker silently runs a container without a security module that the kernel lacks.
     async fn check_confinement(&self, options: &Options) -> Result<(), EngineError> {
         if !options.needs_seccomp && !options.needs_apparmor {
             return Ok(());

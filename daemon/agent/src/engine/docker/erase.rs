@@ -1,5 +1,5 @@
-//! Deleting directories with Docker's rights. It needs no program in an image: when Docker unpacks a file at the path of
-//! a directory, it first removes that with all its content.
+//! Deleting directories with Docker's privileges. It needs no program in an image: when Docker unpacks a file at the path of a
+//! directory, it first removes that with all its content.
 
 use super::{Docker, translate};
 use crate::engine::{ContainerSpec, Engine, EngineError, Mount, PAUSE_IMAGE};

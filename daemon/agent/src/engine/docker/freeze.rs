@@ -51,7 +51,7 @@ impl Docker {
             self.client.unpause_container(id).await
         };
         let Err(error) = done else { return Ok(()) };
-        // It may be so already: a stop thaws a container, for one.
+        // It may already be in that state: a stop thaws a container, for example.
         let found = self.client.inspect_container(id, None).await.map_err(self.error_of())?;
         let is_so = found.state.and_then(|state| state.paused) == Some(paused);
         is_so.then_some(()).ok_or_else(|| self.error(error))

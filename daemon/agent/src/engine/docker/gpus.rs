@@ -1,4 +1,4 @@
-//! NVIDIA GPUs: finding them, and giving each to one container at a time. Labels record who has which.
+//! Detection of NVIDIA GPUs, and their exclusive assignment to containers, which labels record.
 
 use super::Docker;
 use crate::engine::{Engine, EngineError, RunState};
@@ -69,7 +69,7 @@ impl Docker {
         let holders = self.summaries(&[(HAS_GPUS.to_owned(), "true".to_owned())], true).await?;
         let holders = holders.into_iter().filter(|one| one.state != Some(ContainerSummaryStateEnum::EXITED));
         for id in holders.filter_map(|one| one.id) {
-            // Only an inspection tells a failed start from one that is still to come.
+            // Only an inspection distinguishes a failed start from a pending one.
             let holder = match self.inspect(&id).await {
                 Err(EngineError::NotFound(_)) => continue,
                 holder => holder?,

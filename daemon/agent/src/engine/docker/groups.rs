@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::io::Read;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// More of a file is not read.
+/// Files are truncated to this size.
 const MAX_FILE_BYTES: usize = 1 << 20;
 /// At this many images the cache is emptied.
 const MAX_IMAGES: usize = 32;
@@ -97,7 +97,7 @@ impl Docker {
         if let Some(known) = cache().get(&image) {
             return Ok(known.clone());
         }
-        // Only a container's files can be read. With the real one's name and labels, a leftover is cleaned up as that.
+        // Only a container's files can be read. It has the real container's name and labels, so a leftover is cleaned up as that.
         let body = ContainerCreateBody {
             image: Some(spec.image.clone()),
             cmd: Some(vec!["never-started".to_owned()]),
@@ -129,7 +129,7 @@ impl Docker {
         }
         let (mut archive, mut content) = (tar::Archive::new(archive.as_slice()), Vec::new());
         if let Some(Ok(mut file)) = archive.entries().ok().and_then(|mut entries| entries.next()) {
-            // What came before the bound counts.
+            // Data read before the limit is still used.
             _ = file.read_to_end(&mut content);
         }
         Ok(String::from_utf8_lossy(&content).into_owned())

@@ -1,8 +1,7 @@
-//! Requests after which the connection is no HTTP any more: bytes both ways, until either side has enough.
+//! HTTP requests that upgrade to a raw bidirectional stream.
 //!
-//! bollard guesses for each piece whether it begins with one of Docker's frame heads, and takes a terminal's output
-//! for one where it begins with a small control character. Who asked knows which of the two it is, so that these
-//! requests are made here.
+//! bollard guesses whether each chunk begins with a Docker frame header, and misreads terminal output that begins with a low
+//! control character. Only the caller knows the format, so these requests bypass bollard.
 
 use super::Docker;
 use crate::engine::EngineError;
@@ -15,7 +14,7 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::net::{TcpStream, UnixStream};
 
-/// What is read of an error.
+/// The limit on an error body.
 const ERROR_BYTES: usize = 64 << 10;
 
 impl Docker {
@@ -38,7 +37,7 @@ impl Docker {
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(socket))
             .await
             .map_err(|error| self.gone(error))?;
-        // It ends with the stream that it becomes, or when the sender is dropped.
+        // The task ends with the upgraded stream, or when the sender is dropped.
         tokio::spawn(connection.with_upgrades());
         let version = self.client.client_version();
         let request = Request::post(format!("/v{}.{}{path}", version.major_version, version.minor_version))

@@ -1,8 +1,7 @@
-//! What Docker has no request for: the network and the processes of a container, and the disk of them all, as this
-//! desktop's kernel has them.
+//! Direct kernel access for features that Docker's API lacks: a container's network and processes, and the engine's disk.
 //!
-//! Only where engine and daemon share a kernel, and the daemon may: a process is taken for a container's only if its
-//! control group bears the container's id, since an engine in a machine of its own counts other processes.
+//! It needs privileges and a kernel shared with the engine. A process counts as a container's only if its cgroup contains the
+//! container's id, since an engine in a VM reports unrelated pids.
 
 use super::Docker;
 use bollard::query_parameters::InspectContainerOptions;
@@ -17,7 +16,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
-/// A loopback answers at once, or with a full queue never.
+/// A loopback connection succeeds at once, or never if the backlog is full.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 
 async fn main_process(docker: &Docker, id: &str) -> io::Result<Pid> {
@@ -39,7 +38,7 @@ pub async fn limits(docker: &Docker, id: &str) -> io::Result<String> {
 pub async fn connect(docker: &Docker, id: &str, port: u16) -> io::Result<TcpStream> {
     let network = network_namespace(docker, id).await?;
     let (to, connected) = oneshot::channel();
-    // A thread of its own, which ends in that network: one that others use must stay in ours.
+    // A dedicated thread that exits in that namespace: shared threads must stay in ours.
     std::thread::Builder::new().name("pod-port".to_owned()).spawn(move || {
         let _ = to.send(join_and_connect(&network, port));
     })?;
@@ -52,12 +51,12 @@ fn join_and_connect(network: &File, port: u16) -> io::Result<std::net::TcpStream
     setns(network, CloneFlags::CLONE_NEWNET)?;
     let connect =
         |host: IpAddr| std::net::TcpStream::connect_timeout(&SocketAddr::new(host, port), CONNECT_WITHIN);
-    // Where neither answers, the first says why: many pods have no IPv6.
+    // If both fail, report the first error: many pods have no IPv6.
     connect(Ipv4Addr::LOCALHOST.into())
         .or_else(|error| connect(Ipv6Addr::LOCALHOST.into()).map_err(|_| error))
 }
 
-/// Tells a process in the container that its terminal, or what stands for it, is gone.
+/// Sends SIGHUP to a process in the container.
 pub fn hang_up(docker: &Docker, id: &str, pid: i64) -> io::Result<()> {
     let pid = own(docker, id, pid)?;
     Ok(kill(pid, Signal::SIGHUP)?)
@@ -78,7 +77,7 @@ fn on_this_desktop(docker: &Docker) -> io::Result<()> {
     docker.is_local().then_some(()).ok_or_else(|| unknown("its Docker engine is not on this node"))
 }
 
-/// The process, if it is certainly that container's.
+/// The pid, after verifying that it belongs to the container.
 fn own(docker: &Docker, id: &str, pid: i64) -> io::Result<Pid> {
     on_this_desktop(docker)?;
     let pid = i32::try_from(pid).ok().filter(|pid| *pid > 1).ok_or_else(|| unknown("it does not run"))?;

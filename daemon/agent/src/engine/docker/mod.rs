@@ -1,4 +1,4 @@
-//! The engine trait over Docker's HTTP API: the only place that knows bollard.
+//! The engine trait over Docker's HTTP API. No other module uses bollard.
 
 mod archives;
 mod cgroup;
@@ -49,12 +49,12 @@ use std::time::{Duration, Instant};
 
 const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 
-/// How long one call may take before the engine counts as gone. Creating and starting is 0.1-0.3 s on an idle
-/// desktop; a desktop whose disk is busy has been seen to need tens of seconds.
+/// A call that takes longer marks the engine as unreachable. Create and start take 0.1-0.3 s on an idle node, but tens of seconds
+/// have been seen with a busy disk.
 const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// An engine that does not answer the lightest question for this long is stuck. It answers that one in milliseconds
-/// also while it works on others; a desktop that swaps has been seen to need seconds.
+/// An engine that does not answer a ping for this long is hung. Pings take milliseconds even under load, but seconds have been
+/// seen on a node that swaps.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// What a stop may take beyond its grace period: the kill and the clean-up.
@@ -66,8 +66,7 @@ const INSPECTIONS: usize = 8;
 /// How much of a command's output is kept: enough for a message.
 const EXEC_OUTPUT_BYTES: usize = 4096;
 
-/// A Docker engine behind a socket. Nothing is connected until the first call, and every call connects anew
-/// when it must, so an engine that restarts is found again.
+/// A Docker engine behind a socket. It connects lazily and reconnects as needed, so it survives an engine restart.
 #[derive(Clone)]
 pub struct Docker {
     host: String,
@@ -147,7 +146,7 @@ impl Docker {
     }
 
     /// The engine's description, and when it arrived. Docker starts several programs for it, so
-    /// [`Docker::confined`] caches it for the agent, which connects anew after a restart of the engine.
+    /// [`Docker::confined`] caches it for the agent, which reconnects after a restart of the engine.
     async fn info(&self) -> Result<(SystemInfo, Instant), EngineError> {
         match self.info.as_deref() {
             Some(cached) => Ok(cached.clone()),
@@ -205,7 +204,7 @@ impl Engine for Docker {
                 None
             }
         };
-        // An engine without the usual network can still run pods of the desktop's own.
+        // An engine without the default network can still run host-network pods.
         let network = self.client.inspect_network("bridge", None).await.map_err(self.error_of());
         facts.gateway = match network {
             Ok(network) => translate::gateway(network),
@@ -227,7 +226,7 @@ impl Engine for Docker {
         self.erase(dir).await
     }
 
-    /// Docker makes its default network anew at such a start.
+    /// Docker recreates its default network at such a start.
     async fn incarnation(&self) -> Result<Option<String>, EngineError> {
         match self.client.inspect_network("bridge", None).await.map_err(self.error_of()) {
             Err(error) if error.is_unreachable() => Err(error),
@@ -235,7 +234,7 @@ impl Engine for Docker {
         }
     }
 
-    /// The API does not tell. Docker writes `docker.pid` beside its socket, unless it is configured otherwise.
+    /// The API does not report it. Docker writes `docker.pid` beside its socket, unless it is configured otherwise.
     fn run_id(&self) -> Option<String> {
         let file = std::path::Path::new(self.host.strip_prefix("unix://")?).with_extension("pid");
         let written = file.metadata().and_then(|file| file.modified()).ok()?;
@@ -252,7 +251,7 @@ impl Engine for Docker {
 
     async fn list(&self, labels: &[(String, String)]) -> Result<Vec<Found>, EngineError> {
         let ids = self.summaries(labels, true).await?.into_iter().filter_map(|summary| summary.id);
-        // A container may go between the listing and the look at it.
+        // A container may be removed between the listing and its inspection.
         futures::stream::iter(ids.map(async |id| match self.inspect(&id).await {
             Err(EngineError::NotFound(_)) => Ok(None),
             other => other.map(Some),
@@ -306,7 +305,7 @@ impl Engine for Docker {
         let removed = self.client.remove_container(id, Some(options)).await.map_err(self.error_of());
         self.prune_retry_images();
         match removed {
-            // A conflict says that its removal is under way.
+            // A conflict means that its removal is in progress.
             Err(EngineError::NotFound(_) | EngineError::Conflict(_)) => Ok(()),
             other => other,
         }

@@ -1,21 +1,20 @@
-//! How Docker sends two streams over one connection where there is no terminal: pieces with a head of eight bytes,
-//! which say the stream and the length. Pure.
+//! Docker's multiplexing of two streams without a TTY: frames with an 8-byte header that gives the stream and length. Pure.
 
 use gaggle_base::pods::{Ended, Output};
 
 const HEAD_BYTES: usize = 8;
 
-/// Takes the streams apart, whatever pieces they arrive in. Keeps nothing but a head that is not whole.
+/// Splits the streams, however the input is chunked. Buffers only an incomplete header.
 #[derive(Debug, Default)]
 pub struct Demultiplexer {
     head: [u8; HEAD_BYTES],
     have: usize,
-    /// What is still to come of the present piece.
+    /// The remaining bytes of the current frame.
     left: usize,
 }
 
 impl Demultiplexer {
-    /// What `bytes` hold, in their order.
+    /// The output contained in `bytes`, in order.
     pub fn take(&mut self, mut bytes: &[u8]) -> Vec<Output> {
         let mut found = Vec::new();
         while !bytes.is_empty() {
@@ -36,7 +35,7 @@ impl Demultiplexer {
             bytes = rest;
             found.push(match self.head[0] {
                 2 => Output::Stderr(piece.to_vec()),
-                // Docker's own words about a stream that broke.
+                // Docker's error message for a broken stream.
                 3 => Output::Ended(Ended::Lost(String::from_utf8_lossy(piece).into_owned())),
                 _ => Output::Stdout(piece.to_vec()),
             });

@@ -18,7 +18,7 @@ DefaultDependencies=no
 const PEAK_MARGIN: u64 = 1 << 20;
 
 pub(crate) struct ContainerMemory {
-    /// What the kernel cannot drop as it does cached files.
+    /// Memory that the kernel cannot drop, unlike cached files.
     pub anonymous_bytes: u64,
     /// Processes that were killed for lack of memory.
     pub kills: u64,
@@ -129,7 +129,7 @@ impl PodCgroup {
 
     /// With cgroup v1, whether the peak memory of all pods has reached `cap`. If so, it resets the peak.
     ///
-    /// `failcnt` cannot tell: the limit of memory and swap is hit first, and Linux 6.18 does not count those hits.
+    /// `failcnt` is no use: the limit of memory and swap is hit first, and Linux 6.18 does not count those hits.
     fn take_peak_at(&self, cap: u64) -> io::Result<bool> {
         let Some(dir) = self.dir_for("memory") else { return Ok(false) };
         let mut was_reached = false;

@@ -1,4 +1,4 @@
-//! Conversations with processes in containers, over connections that Docker hands over.
+//! Interactive exec and attach, over hijacked Docker connections.
 
 use super::multiplex::Demultiplexer;
 use super::{Docker, inside};
@@ -13,23 +13,23 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
 
-/// Docker closes a command's streams a moment before it notes the exit code, and tells nobody when: it is asked so
-/// often, with this pause.
+/// Docker closes a command's streams shortly before it records the exit code, and emits no notification. The code is polled this
+/// many times, at this interval.
 const EXIT_LOOKS: u32 = 100;
 const EXIT_PAUSE: Duration = Duration::from_millis(20);
 
-/// Docker ends a conversation at a terminal when it is typed Ctrl-P, Ctrl-Q, and holds back what such a sequence
-/// begins with. Kubernetes knows nothing of that, so that it is made one that nobody types.
+/// Docker detaches a terminal on Ctrl-P, Ctrl-Q, and buffers any prefix of that sequence. Kubernetes has no such feature, so use
+/// a sequence that no user types.
 const DETACH_KEYS: &str = "ctrl-^,ctrl-@,ctrl-^,ctrl-@,ctrl-^,ctrl-@";
 
-/// What a command is said to have ended with that went with its container.
+/// The exit code reported for a command that died with its container.
 const KILLED: i32 = 137;
 
-/// The other end of a conversation.
+/// The process at the other end of a session.
 enum Peer {
-    /// A command.
+    /// An exec command.
     Command { exec: String, container: String },
-    /// A container's own process, by its container's id.
+    /// A container's main process, by container id.
     Own(String),
 }
 
@@ -56,7 +56,7 @@ pub async fn run(
     Ok(converse(docker.clone(), peer, stream, stdio, EndOfInput::Closes))
 }
 
-/// Talks with a container's own process.
+/// Attaches to a container's main process.
 pub async fn attach(docker: &Docker, id: &str, how: Attachment) -> Result<Process, EngineError> {
     let Attachment { stdio: asked, end, replays } = how;
     let Stdio { stdin, stdout, stderr, tty } = asked;
@@ -67,8 +67,7 @@ pub async fn attach(docker: &Docker, id: &str, how: Attachment) -> Result<Proces
     let query =
         format!("logs={logs}&stream=1&stdin={stdin}&stdout={stdout}&stderr={stderr}&detachKeys={keys}");
     let stream = docker.hijack(&format!("/containers/{id}/attach?{query}"), String::new()).await?;
-    // Docker lets a client wait for the next start of a container that has ended: asked afterwards, since one that
-    // ends from now on ends the conversation.
+    // Attaching to an exited container would wait for its next start. Check afterwards, since any later exit ends the session.
     match docker.inspect(id).await?.state {
         RunState::Running { .. } => {
             Ok(converse(docker.clone(), Peer::Own(id.to_owned()), stream, asked, end))
@@ -85,27 +84,27 @@ fn converse(docker: Docker, peer: Peer, stream: TokioIo<Upgraded>, stdio: Stdio,
     tokio::spawn(async move {
         let Stdio { stdin, tty, .. } = stdio;
         let heard = hear(reading, tty, &said);
-        // Docker takes the end of a terminal's input, and of one that stays open, for the end of the conversation.
+        // Docker ends the session on EOF of a terminal's input, or of an input that stays open.
         let end = if tty { EndOfInput::Stays } else { end };
-        // What goes where nobody reads would fill the way, and stop the rest.
+        // Input that is never read would fill the connection and block the rest.
         let writing = stdin.then_some(writing);
         let ended = tokio::select! {
             ended = heard => ended,
             () = speak(writing, given, end, &docker, &peer) => return docker.hang_up(&peer).await,
-            // Also while the process takes nothing.
+            // Also while the process is not reading.
             () = said.closed() => return docker.hang_up(&peer).await,
         };
         let ended = match ended {
             Some(lost) => lost,
             None => docker.outcome(&peer).await,
         };
-        // A client who hung up meanwhile does not want to know.
+        // The client may have disconnected.
         let _ = said.send(Output::Ended(ended)).await;
     });
     process
 }
 
-/// Passes on what the process says, to its end; `Some` if it broke.
+/// Forwards the process's output until it ends; `Some` if the stream broke.
 async fn hear(
     mut reading: ReadHalf<TokioIo<Upgraded>>,
     tty: bool,
@@ -129,7 +128,7 @@ async fn hear(
     }
 }
 
-/// Passes on what the client says, until it hangs up.
+/// Forwards the client's input until it disconnects.
 async fn speak(
     mut writing: Option<WriteHalf<TokioIo<Upgraded>>>,
     mut given: mpsc::Receiver<Input>,
@@ -141,7 +140,7 @@ async fn speak(
         match input {
             Input::Stdin(bytes) => {
                 let Some(open) = &mut writing else { continue };
-                // A process that takes no more is no end of what it says.
+                // A process that closed its input may still write output.
                 if open.write_all(&bytes).await.is_err() || open.flush().await.is_err() {
                     writing = None;
                 }
@@ -167,7 +166,7 @@ impl Docker {
                 self.client.resize_container_tty(id, options).await
             }
         };
-        // A terminal of another size is better than none.
+        // A terminal of the wrong size is better than none.
         if let Err(error) = resized {
             tracing::debug!(%error, "failed to resize a terminal");
         }
@@ -202,7 +201,7 @@ impl Docker {
         }
     }
 
-    /// 0 once it has ended: the code is told by the pod's status.
+    /// 0 once it has exited: the pod's status carries the real code.
     async fn container_ended(&self, id: &str) -> Result<Option<i32>, EngineError> {
         match self.inspect(id).await {
             Ok(Found { state: RunState::Running { .. }, .. }) => Ok(None),
@@ -211,8 +210,8 @@ impl Docker {
         }
     }
 
-    /// Tells a command that its client is gone, as a terminal would: Docker lets it run on. A container's own process
-    /// is there for the next client.
+    /// Sends SIGHUP to a command whose client is gone, since Docker lets it run on. A container's main process stays for the next
+    /// client.
     async fn hang_up(&self, peer: &Peer) {
         let Peer::Command { exec, container } = peer else { return };
         let Ok(found) = self.client.inspect_exec(exec).await else { return };

@@ -1,4 +1,4 @@
-//! Between the agent's words and Docker's: pure functions, no calls.
+//! Pure conversions between the agent's types and Docker's.
 
 use super::super::{
     ContainerSpec, Counters, Credentials, EngineError, EngineEvent, Exit, Facts, Found, Image, ImageDetails,
@@ -54,7 +54,7 @@ pub fn facts(info: SystemInfo) -> Facts {
     }
 }
 
-/// The address by which a network's containers reach this desktop.
+/// The address by which a network's containers reach this node.
 pub fn gateway(network: NetworkInspect) -> Option<IpAddr> {
     let addresses = network.ipam?.config?.into_iter().filter_map(|config| {
         let said = config.gateway.and_then(|gateway| gateway.parse::<IpAddr>().ok());
@@ -63,8 +63,7 @@ pub fn gateway(network: NetworkInspect) -> Option<IpAddr> {
     addresses.min_by_key(IpAddr::is_ipv6)
 }
 
-/// The address that Docker takes in a subnet where nobody chose one; of its usual network it says so only after its
-/// second start.
+/// Docker's default gateway in a subnet. For its default network, Docker reports it only after its second start.
 fn first_of(subnet: &str) -> Option<IpAddr> {
     let (network, _) = subnet.split_once('/')?;
     match network.parse::<IpAddr>().ok()? {
@@ -73,7 +72,7 @@ fn first_of(subnet: &str) -> Option<IpAddr> {
     }
 }
 
-/// Docker writes the year 1 for what has not happened.
+/// Docker writes the year 1 for an unset time.
 fn time(text: Option<&str>) -> Option<Timestamp> {
     text?.parse().ok().filter(|time: &Timestamp| time.as_second() > 0)
 }
@@ -135,14 +134,14 @@ fn run_state(state: ContainerState) -> RunState {
     }
 }
 
-/// The labels among an event's attributes: Docker mixes them with facts of its own.
+/// Event attributes that are Docker's own. The rest are labels.
 const OWN_ATTRIBUTES: [&str; 3] = ["image", "name", "exitCode"];
 
-/// `None` for a container that does not run: Docker counts nothing then.
+/// `None` for a container that is not running, for which Docker has no counters.
 pub fn counters(stats: ContainerStatsResponse) -> Option<Counters> {
     let memory = stats.memory_stats?;
     let pages = memory.stats.unwrap_or_default();
-    // The names of control groups of the second version, then of the first.
+    // The cgroup v2 name, then the v1 name.
     let unused = ["inactive_file", "total_inactive_file"].iter().find_map(|name| pages.get(*name));
     Some(Counters {
         cpu_nanos: stats.cpu_stats?.cpu_usage?.total_usage?,
@@ -247,11 +246,11 @@ pub fn versioned(mut request: BollardRequest, version: ClientVersion) -> Bollard
     request
 }
 
-/// Where Docker looks for what it is to show a registry.
+/// The header for registry credentials.
 pub const REGISTRY_AUTH: HeaderName = HeaderName::from_static("x-registry-auth");
 
-/// Credentials as Docker reads them. bollard writes another base64, which Docker takes for none at all as soon as a
-/// password has a `?`, `>` or `~` at the wrong place.
+/// Encodes credentials for Docker. bollard uses another base64 alphabet, so Docker ignores them if a password has `?`, `>` or `~`
+/// at certain offsets.
 pub fn registry_auth(credentials: &Credentials) -> Option<HeaderValue> {
     let Credentials { username, password } = credentials;
     let text = URL_SAFE.encode(json!({"username": username, "password": password}).to_string());
@@ -344,7 +343,7 @@ fn host_config(spec: &ContainerSpec) -> HostConfig {
         cpu_period: spec.cpu_quota_us.map(|_| CPU_PERIOD_US),
         cpu_quota: spec.cpu_quota_us,
         memory: spec.memory_bytes,
-        // Memory and swap together as much as memory alone: no swap.
+        // Equal to the memory limit, which disables swap.
         memory_swap: spec.memory_bytes,
         oom_score_adj: spec.oom_score_adj,
         privileged: Some(spec.privileged),
@@ -365,8 +364,7 @@ fn host_config(spec: &ContainerSpec) -> HostConfig {
     }
 }
 
-/// The kubelet's defaults (`containerLogMaxSize`, `containerLogMaxFiles`), so that a chatty container does not
-/// fill a desktop's disk.
+/// The kubelet's defaults (`containerLogMaxSize`, `containerLogMaxFiles`), so that logs cannot fill a node's disk.
 const LOG_FILE_SIZE: &str = "10m";
 const LOG_FILES: &str = "5";
 

@@ -1,4 +1,4 @@
-//! An image's files in containerd's content store, which is only read. Docker can tell an image's blobs only by saving all of
+//! Read-only access to an image's files in containerd's content store. Docker can list an image's blobs only by saving all of
 //! them, which takes minutes for a large one.
 
 use super::layout::{

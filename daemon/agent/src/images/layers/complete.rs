@@ -48,7 +48,7 @@ pub(super) fn rewrite(from: impl Read, to: impl Write, own: &[Blob]) -> io::Resu
             blobs.insert(path, blob);
         }
     }
-    // A transfer that broke off says so at its end.
+    // An interrupted transfer reports its error at the end.
     io::copy(&mut archive.into_inner(), &mut io::sink())?;
 
     let image = Listed::first(lists.get(MANIFEST).ok_or_else(no_image)?.as_bytes())?;

@@ -82,7 +82,7 @@ pub(super) fn append_index(
     append_json(out, OCI_LAYOUT.as_ref(), &json!({"imageLayoutVersion": "1.0.0"}))
 }
 
-/// The media type of a file if it is a layer, and the bytes that were read to tell.
+/// The media type of a file if it is a layer, and the bytes that were read to detect it.
 pub(super) fn layer_type(file: impl Read) -> io::Result<(String, Vec<u8>)> {
     let mut head = Vec::new();
     file.take(4).read_to_end(&mut head)?;

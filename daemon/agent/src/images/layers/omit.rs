@@ -42,7 +42,7 @@ pub(super) fn rewrite(
             out.append_data(&mut header, &path, entry)?;
         }
     }
-    // An export that broke off says so at its end.
+    // An interrupted export reports its error at the end.
     io::copy(&mut archive.into_inner(), &mut io::sink())?;
     out.into_inner()?.flush()
 }

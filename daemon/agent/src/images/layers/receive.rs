@@ -25,7 +25,7 @@ pub struct LocalLayers {
     last: Mutex<Option<Answer>>,
 }
 
-/// What the latest holder was told.
+/// The answer given to the latest holder.
 struct Answer {
     node: String,
     offered: Vec<String>,
@@ -74,7 +74,7 @@ impl LocalLayers {
         }
     }
 
-    /// Notes a failed copy. Returns whether it was partial, in which case `node` is asked for the whole image from now on.
+    /// Records a failed copy. Returns whether it was partial, in which case `node` is asked for the whole image from now on.
     pub(crate) fn fall_back(&mut self, node: &str) -> bool {
         let was_partial = self.told(node).is_some();
         self.failed.push(node.to_owned());
@@ -120,7 +120,7 @@ impl LocalLayers {
         layers.ok()?.into_iter().take(count).map(|layer| layer.blob).collect()
     }
 
-    /// A confined node does not tell which layers its owner's images have.
+    /// A confined node does not reveal which layers its owner's images have.
     fn is_shared(&self, image: &Image) -> bool {
         let is_shared = |name: &String| self.catalog.is_shared(&familiar(name), &image.id);
         !self.catalog.confinement.is_confined() || image.names.iter().any(is_shared)

@@ -26,7 +26,7 @@ const REGISTRY_REST: Duration = Duration::from_secs(60);
 const REGISTRIES: usize = 64;
 
 impl Pulls {
-    /// Shows the registry one credential after the other until it gives the image. Returns what Docker calls that.
+    /// Tries each credential until the pull succeeds. Returns Docker's name for the image.
     pub(super) async fn ask_with_each(
         &self,
         request: &PullSpec,
@@ -43,7 +43,7 @@ impl Pulls {
                 Err(why) => vec![why],
             };
         for credentials in others {
-            // One that does not answer will not do so for somebody else.
+            // Other credentials do not help with an unresponsive registry.
             if self.is_silent(registry) {
                 break;
             }
@@ -96,7 +96,7 @@ impl Pulls {
                     } else if progress.status == "Download complete"
                         && let Some((current, total)) = layers.get_mut(&progress.layer)
                     {
-                        // Docker does not tell of a layer's last bytes.
+                        // Docker does not report a layer's last bytes.
                         *current = *total;
                     }
                     if noted.elapsed() >= PROGRESS_EVERY && !layers.is_empty() {
@@ -152,7 +152,7 @@ pub(super) fn lacks_variant(error: &str) -> bool {
     error.contains("no matching manifest for") || error.contains("no match for platform")
 }
 
-/// Whether a pull failed for want of a way to the registry, as far as Docker's words tell.
+/// Whether a pull failed because the registry is unreachable, judging by Docker's message.
 fn is_network(error: &EngineError) -> bool {
     const SIGNS: [&str; 8] = [
         "dial tcp",

@@ -1,4 +1,4 @@
-//! Pods of which at most one runs in the whole flock.
+//! Pods of which at most one runs in the whole cluster.
 
 use super::*;
 

@@ -114,7 +114,7 @@ fn identity(image: &str) -> Value {
 }
 
 impl Bench {
-    /// A pod of which at most one may run in the whole flock.
+    /// A pod of which at most one may run in the whole cluster.
     fn single(&self, name: &str) {
         self.group.pod(name, identity("app:1"));
         self.group.change(name, |pod| {

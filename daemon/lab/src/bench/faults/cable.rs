@@ -1,10 +1,10 @@
-//! Bad cables: what arrives is lost now and then.
+//! Packet loss and bandwidth limits.
 
 use super::super::{Bench, switch};
 use anyhow::{Result, ensure};
 
 impl Bench {
-    /// Loses this share (0 to 1) of all packets that arrive at any desktop, at random. [`Bench::heal_cables`] ends it.
+    /// Randomly drops this share (0 to 1) of the packets that arrive at any node, until [`Bench::heal_cables`].
     pub fn lose_packets(&self, share: f64) -> Result<()> {
         ensure!((0.0..1.0).contains(&share), "{share} is no share of the packets");
         self.each(|desktop| {
@@ -18,7 +18,7 @@ impl Bench {
         self.each(|desktop| switch::shape(&self.layout, desktop.index(), megabits))
     }
 
-    /// Good cables again.
+    /// Ends the packet loss.
     pub fn heal_cables(&self) -> Result<()> {
         self.each(|desktop| switch::filter(&self.layout, desktop.index(), "-F INPUT"))
     }

@@ -1,14 +1,13 @@
-//! Clocks that are wrong, and clocks that jump.
+//! Clock skew and clock jumps.
 //!
-//! Only the daemon's wall clock is another: libfaketime stands between it and the kernel, and leaves the monotonic
-//! clock as it is, as setting a real clock does.
+//! libfaketime shifts only the daemon's wall clock. The monotonic clock is unaffected, as when a real clock is set.
 
 use super::super::{Desktop, Up, machine};
 use anyhow::{Context, Result, ensure};
 use std::path::PathBuf;
 
 impl Desktop {
-    /// What lets [`Desktop::set_clock`] set the clock of a daemon that is started with it.
+    /// Start options that let [`Desktop::set_clock`] set the daemon's clock.
     pub fn with_own_clock(&self, up: Up) -> Result<Up> {
         let library = machine::faketime()?;
         if !self.clock_file().exists() {
@@ -26,10 +25,10 @@ impl Desktop {
         Ok(Up { environment: [up.environment, variables.to_vec()].concat(), ..up })
     }
 
-    /// Sets the daemon's clock to so many seconds after (or, below 0, before) the right time, at once.
+    /// Offsets the daemon's clock from the real time by this many seconds, at once.
     pub fn set_clock(&self, seconds: i64) -> Result<()> {
         ensure!(seconds.abs() < 100 * 365 * 86_400, "{seconds} s is no clock that anybody has");
-        // In one go: a daemon that reads the file meanwhile must not find it empty.
+        // Atomically, so that the daemon never reads an empty file.
         let (file, fresh) = (self.clock_file(), self.clock_file().with_extension("new"));
         std::fs::write(&fresh, format!("{seconds:+}\n"))?;
         std::fs::rename(&fresh, &file).with_context(|| format!("writing {}", file.display()))

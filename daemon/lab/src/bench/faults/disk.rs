@@ -1,6 +1,6 @@
-//! A data directory on a disk of its own, which can be filled, be slow and fail.
+//! A data directory on its own disk, which can be full, slow or failing.
 //!
-//! The disk is mounted among the desktop's own mounts. One in memory is gone when the desktop is switched off.
+//! The disk is mounted in the node's mount namespace. An in-memory disk is lost when the node is switched off.
 
 use super::super::{Desktop, cgroup, poll};
 use anyhow::{Context, Result, ensure};
@@ -12,9 +12,9 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-/// The size of a disk that can fail: sparse, so that only what is written to it takes place on the machine's own.
+/// The size of a disk that can fail. It is sparse, so only written data takes space on the host.
 pub(crate) const DISK_MEGABYTES: u64 = 96;
-/// The kernel's own threads let go of a file system in milliseconds; this only bounds a wedged one.
+/// The kernel releases a file system in milliseconds; this only bounds a hang.
 const LET_GO_WITHIN: Duration = Duration::from_secs(20);
 /// `EXT4_GOING_FLAGS_NOLOGFLUSH`: neither data nor the journal are written.
 const WITHOUT_FLUSH: u32 = 2;
@@ -37,8 +37,8 @@ impl Desktop {
 
     /// Fills the data directory's disk to the last byte.
     pub fn fill_disk(&self) -> Result<()> {
-        // It ends with "no space left", which is what is wanted. What the daemon frees meanwhile is filled, too; a page or two
-        // it may free at any moment. fallocate fills a large sparse disk without taking the machine's own space.
+        // "No space left" is the expected result. Space that the daemon frees meanwhile is filled too, though it may free a page
+        // or two at any time. fallocate fills a large sparse disk without using the host's space.
         self.exec(&format!(
             "fallocate -l $(df -B1 --output=avail '{0}' | tail -n 1 | tr -d ' ') '{0}/filler'
              for _ in $(seq 50); do cat /dev/zero >> '{0}/filler'; [ $(df -k --output=avail '{0}' | tail -n 1) -ge 8 ] || exit 0; done; exit 1",
@@ -54,8 +54,8 @@ impl Desktop {
         Ok(())
     }
 
-    /// Gives the daemon, which must not run, a disk with a file system that turns read-only after an error, and
-    /// copies what is in the data directory there. It is there again whenever the desktop is switched on.
+    /// Moves the data directory to a disk that turns read-only after an error, and is remounted at every boot. The daemon must
+    /// not run.
     pub fn failing_disk(&self) -> Result<()> {
         self.own_disk(DISK_MEGABYTES)
     }
@@ -85,13 +85,13 @@ impl Desktop {
         Ok(())
     }
 
-    /// Checks the disk of [`Desktop::failing_disk`], if there is one, and mounts it, as a desktop does at its start.
+    /// Checks and mounts the disk of [`Desktop::failing_disk`], if there is one, as at boot.
     pub(in crate::bench) fn put_disk_back(&self) -> Result<()> {
         let disk = self.disk_file();
         if !disk.exists() {
             return Ok(());
         }
-        // The kernel lets go of it some time after the last process that saw it mounted has died.
+        // The kernel releases it some time after the last process in its mount namespace has died.
         poll(LET_GO_WITHIN, &format!("{} to be free", disk.display()), || {
             let holders = Command::new("losetup").arg("-j").arg(&disk).output()?;
             Ok(holders.stdout.is_empty().then_some(()))
@@ -99,11 +99,11 @@ impl Desktop {
         self.check_and_mount("")
     }
 
-    /// Lets go of the disk after `before`, checks it and mounts it.
+    /// Releases the disk after `before`, then checks and mounts it.
     fn check_and_mount(&self, before: &str) -> Result<()> {
         let (data, disk) = (self.data_dir(), self.disk_file());
         let (data, disk) = (data.display(), disk.display());
-        // fsck says 1 when it has mended something.
+        // fsck exits with 1 after a repair.
         self.exec(&format!(
             "{before} {{ fsck.ext4 -p -f '{disk}' || [ $? = 1 ]; }} && mount -o loop,errors=remount-ro '{disk}' '{data}'"
         ))?
@@ -139,7 +139,7 @@ impl Desktop {
         Ok(())
     }
 
-    /// The disk of [`Desktop::failing_disk`] takes so many writes per second, or any number again. An fsync needs two or three.
+    /// Limits the writes per second of [`Desktop::failing_disk`], or lifts the limit. An fsync needs two or three.
     pub fn slow_disk(&self, writes_per_second: Option<u32>) -> Result<()> {
         match self.disk_device()? {
             None if writes_per_second.is_none() => Ok(()),
@@ -150,7 +150,7 @@ impl Desktop {
         }
     }
 
-    /// The disk of [`Desktop::failing_disk`] has an error: from now on the kernel lets nobody write to it.
+    /// Injects an error into [`Desktop::failing_disk`], which turns it read-only.
     pub fn fail_disk(&self) -> Result<()> {
         self.exec(&format!(
             "set -e; device=$(findmnt -no SOURCE --target '{}'); echo 1 > /sys/fs/ext4/$(basename $device)/trigger_fs_error",
@@ -160,7 +160,7 @@ impl Desktop {
         Ok(())
     }
 
-    /// Checks the failed disk and puts it back, as a restart of the desktop does. The daemon must not run.
+    /// Checks and remounts the failed disk, as a reboot does. The daemon must not run.
     pub fn mend_disk(&self) -> Result<()> {
         self.check_and_mount(&format!("umount '{}' &&", self.data_dir().display()))
     }

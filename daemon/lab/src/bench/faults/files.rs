@@ -1,15 +1,15 @@
-//! Files of the daemon that are not what it wrote.
+//! Corruption of the daemon's files.
 
 use super::super::Desktop;
 use anyhow::{Context, Result};
 use std::os::unix::fs::FileExt;
 
-/// What a bad disk, a power cut or a person does to a file.
+/// Damage from a bad disk, a power cut or a user.
 #[derive(Debug, Clone, Copy)]
 pub enum Damage {
-    /// Only so many bytes of it are left.
+    /// Truncation to this length.
     Cut(u64),
-    /// Every bit of 512 bytes from here on is turned.
+    /// Inversion of 512 bytes from this offset.
     Flip(u64),
     Remove,
 }

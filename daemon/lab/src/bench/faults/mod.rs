@@ -1,6 +1,6 @@
-//! What happens to desktops besides dying and being cut off: their disk, their address, their clock, a bad cable, a long one.
+//! Faults other than crashes and partitions: disk, address, clock, packet loss and delay.
 //!
-//! Each fault is undone by its opposite here, by [`Bench::heal`], or by switching the desktop off.
+//! Each fault is undone by its opposite here, by [`Bench::heal`], or by switching the node off.
 //!
 //! [`Bench::heal`]: super::Bench::heal
 

@@ -1,4 +1,4 @@
-//! The built-in workloads. Each makes its own load during the faults, and then judges what came of it.
+//! The built-in workloads. Each generates load during the faults, and then checks the result.
 
 mod map;
 mod pods;

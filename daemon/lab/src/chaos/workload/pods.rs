@@ -1,4 +1,4 @@
-//! A Job, a Deployment, a StatefulSet and bare pods: nothing runs twice that must not.
+//! A Job, a Deployment, a StatefulSet and bare pods, checked for forbidden duplicate runs.
 
 use super::{Ending, Findings, Scene, Workload};
 use crate::history::check::work::check;

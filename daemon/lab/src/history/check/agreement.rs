@@ -1,5 +1,5 @@
-//! One revision of an object is the same wherever it is read, and everything in it was written by somebody: by a
-//! write that was not refused, and before it was read.
+//! Agreement: one revision of an object is the same wherever it is read, and all its content comes from writes that were not
+//! refused and that preceded the read.
 
 use super::Violation;
 use super::operations::{Operation, Operations, Sighting};

@@ -1,4 +1,4 @@
-//! What was acknowledged is there: in every later revision that anybody was shown, and on every desktop at the end.
+//! Durability: an acknowledged write is in every later revision that any client saw, and on every node at the end.
 
 use super::Violation;
 use super::operations::{Operation, Operations};
@@ -14,7 +14,7 @@ pub fn check(operations: &Operations) -> Vec<Violation> {
         let writes: Vec<&Operation> = operations.writes(name).collect();
         let shared = writes.iter().all(|write| matches!(write.action, Action::Merge { .. }));
         let owners: BTreeSet<usize> = writes.iter().map(|write| write.client).collect();
-        // What several set as a whole, [`super::linear`] judges.
+        // [`super::linear`] checks objects that several clients replace as a whole.
         let owned =
             owners.len() == 1 && !writes.iter().any(|write| matches!(write.action, Action::Replace { .. }));
         if shared {
@@ -27,7 +27,7 @@ pub fn check(operations: &Operations) -> Vec<Violation> {
     violations
 }
 
-/// Every desktop holds the same.
+/// Every node holds the same state.
 fn one_state(operations: &Operations) -> Vec<Violation> {
     let Some((first, _, items)) = operations.finals.first() else {
         return vec![Violation::new("nobody looked at what is there at the end".into(), [])];
@@ -47,9 +47,9 @@ fn one_state(operations: &Operations) -> Vec<Violation> {
         .collect()
 }
 
-/// In an object that only grows, a field that was ordered, or once seen, is in every later revision of the same epoch. A
-/// group that is founded anew, because most of its voters are lost, does without what only they had acknowledged until they
-/// return; who was shown that is told so ([`super::sessions`]), and at the end it has to be there.
+/// In an append-only object, a field that was committed or once seen is in every later revision of the same epoch. A group that
+/// recovers into a new epoch lacks writes that only the lost voters had acknowledged, until those return. A client that saw such
+/// a write is notified ([`super::sessions`]), and the write must be present at the end.
 fn never_missing(operations: &Operations, name: &str, writes: &[&Operation]) -> Vec<Violation> {
     let writers: BTreeMap<&str, usize> = writes
         .iter()
@@ -79,25 +79,25 @@ fn never_missing(operations: &Operations, name: &str, writes: &[&Operation]) -> 
     violations
 }
 
-/// What the acknowledged writes come to.
+/// The state that the acknowledged writes require.
 #[derive(Default)]
 struct Owed {
     fields: Fields,
-    /// Acknowledged as made, and not acknowledged as deleted.
+    /// Acknowledged as created, and not as deleted.
     there: bool,
     /// Acknowledged as deleted.
     gone: bool,
-    /// A deletion or creation of which nobody knows.
+    /// A deletion or creation has an unknown outcome.
     open: bool,
 }
 
 impl Owed {
-    /// By writes of which each was asked for after the one before was answered, or which only add fields.
+    /// For writes that are sequential, or that only add fields.
     fn by(writes: &[&Operation]) -> Self {
         let mut owed = Self::default();
         let mut deleted: BTreeSet<&str> = BTreeSet::new();
         for write in writes {
-            // A desktop that was away shows, and edits, what was deleted before. That deletion wins.
+            // A node that was away may serve and edit an object that was already deleted. The deletion wins.
             if let (Some(Outcome::Kept { uid: Some(uid), .. }), Action::Merge { .. }) =
                 (write.outcome, write.action)
                 && deleted.contains(uid.as_str())
@@ -154,7 +154,7 @@ fn there_at_the_end(operations: &Operations, name: &str, writes: &[&Operation]) 
             fields.is_none_or(lost) && !write.is_refused()
         });
         violations.push(Violation::new(what, concerned.map(|write| write.id)));
-        // The others hold the same, or `one_state` says so.
+        // The other nodes hold the same, or `one_state` reports it.
         break;
     }
     violations

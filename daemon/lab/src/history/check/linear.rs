@@ -1,18 +1,16 @@
-//! Whether the compare-and-sets of one object can have happened in one order, each between its request and its
-//! answer (Wing and Gong's search, with what has been visited remembered as Lowe does). Knows nothing of revisions.
+//! Linearizability of one object's compare-and-sets (Wing and Gong's search, with Lowe's memoization). Ignores revisions.
 //!
-//! What was kept as intent, or lost with its connection, may take effect at any later moment, without comparing, or
-//! never. What was answered with 504 may have happened at any later moment, comparing, or not at all.
+//! A write that was stored locally, or lost with its connection, may take effect at any later time without comparing, or never.
+//! One answered with 504 may take effect at any later time with comparing, or never.
 
 use super::Violation;
 use super::operations::{Operation, Operations};
 use crate::history::record::{Action, Fields, Outcome};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-/// Arrangements of one object's operations that are tried at most; beyond it the history is too wide to be judged,
-/// which is no pass.
+/// The limit on orderings tried for one object. Beyond it the history cannot be checked, which is not a pass.
 pub const MAX_ARRANGEMENTS: usize = 100_000;
-/// How many of the operations before the one that does not fit are told.
+/// How many operations before the failing one are reported.
 const TOLD_BEFORE: usize = 12;
 
 /// A number for each value that an object has had; 0 is absence.
@@ -25,7 +23,7 @@ struct Step {
     id: usize,
     from_us: u64,
     until_us: u64,
-    /// `None`: whatever was there.
+    /// `None` matches any state.
     needs: Option<State>,
     sets: State,
 }
@@ -62,7 +60,7 @@ fn one(operations: &Operations, name: &str) -> Option<Violation> {
             () => may.push(Step { until_us: u64::MAX, ..step }),
         }
     }
-    // What is there at the end is a read that everybody agrees on.
+    // The final state counts as a read on which all nodes agree.
     if let Some((_, at_us, items)) = operations.finals.first() {
         let there = items.get(name).map_or(ABSENT, |version| number(&version.fields));
         let id = usize::MAX;
@@ -71,8 +69,7 @@ fn one(operations: &Operations, name: &str) -> Option<Violation> {
     search(&must, &useful(&must, may)).err().map(|stuck| stuck.tell(operations, name, &must))
 }
 
-/// Of the steps that may have happened, those whose outcome anybody depends on. The others change nothing that was
-/// seen, so that leaving them out loses no order.
+/// The optional steps whose outcome another step depends on. The rest had no observed effect, so omitting them loses no ordering.
 fn useful(must: &[Step], may: Vec<Step>) -> Vec<Step> {
     let mut wanted: BTreeSet<State> = must.iter().filter_map(|step| step.needs).collect();
     let (mut kept, mut rest) = (Vec::new(), may);
@@ -88,21 +85,21 @@ fn useful(must: &[Step], may: Vec<Step>) -> Vec<Step> {
     }
 }
 
-/// How far an arrangement has come.
+/// The progress of one ordering.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Reached {
     state: State,
-    /// All steps that must have happened before this one have.
+    /// All required steps before this index are applied.
     prefix: usize,
-    /// And these behind it.
+    /// Further required steps that are applied.
     beyond: Vec<usize>,
-    /// Those of the others that have, in order.
+    /// The optional steps that are applied, in order.
     taken: Vec<usize>,
 }
 
-/// Why there is no order.
+/// Why no linearization was found.
 enum Stuck {
-    /// The furthest that any arrangement came, and what did not fit there.
+    /// The furthest that any ordering got, and what did not fit there.
     NoOrder {
         reached: Reached,
         waiting: Vec<usize>,
@@ -133,7 +130,7 @@ fn search(must: &[Step], may: &[Step]) -> Result<(), Stuck> {
             let ids = open.iter().map(|&index| must[index].id).collect();
             furthest = (progress, reached.clone(), ids);
         }
-        // What is pushed last is tried first: what must have happened, before what may have.
+        // The last pushed is tried first: required steps before optional ones.
         for next in perhaps(&must, may, &reached, &open, deadline_us) {
             if visited.insert(next.clone()) {
                 stack.push(next);
@@ -152,7 +149,7 @@ fn search(must: &[Step], may: &[Step]) -> Result<(), Stuck> {
     Err(Stuck::NoOrder { reached: furthest.1, waiting: furthest.2 })
 }
 
-/// The steps that may come next: those that were asked for before any of the others was answered; and until when.
+/// The steps that may come next, being invoked before any other remaining step completed, and that deadline.
 fn open(must: &[Step], reached: &Reached) -> (Vec<usize>, u64) {
     let mut open = Vec::new();
     let mut deadline_us = u64::MAX;
@@ -169,8 +166,7 @@ fn open(must: &[Step], reached: &Reached) -> (Vec<usize>, u64) {
     (open, deadline_us)
 }
 
-/// The steps that may have happened just now. Since they may have happened at any later moment as well, only those
-/// count whose outcome the very next step needs.
+/// The optional steps to try now. They could also happen later, so only those whose outcome the next step needs count.
 fn perhaps(must: &[Step], may: &[Step], reached: &Reached, open: &[usize], deadline_us: u64) -> Vec<Reached> {
     let free: Vec<usize> = (0..may.len())
         .filter(|index| may[*index].from_us <= deadline_us && !reached.taken.contains(index))

@@ -1,31 +1,30 @@
-//! Whether containers of an identity, which runs at most once in the whole flock, were alive at the same time.
+//! Detection of overlapping containers of an at-most-once pod.
 //!
-//! Each container writes down again and again that it is there. One that is silent for long was not running: its
-//! desktop slept. When that wakes up, it runs on until its agent has looked at a clock; so much is granted.
+//! Each container writes heartbeats. A long gap means that its node was suspended. After a resume, the container may run until
+//! the agent has checked its clock.
 
 use super::Violation;
 use std::collections::BTreeMap;
 
-/// A container that says nothing for so long did not run. Far more than the pauses of one on a busy machine, and less
-/// than the time after which an identity is made again elsewhere.
+/// A container without a heartbeat for this long was not running. Far above the pauses on a busy machine, and below the time
+/// after which an at-most-once pod is replaced.
 const SILENT_S: f64 = 5.0;
-/// How long one may go on that wakes up on a desktop that slept.
+/// How long a container may run after its node resumes from suspend.
 const WAKES_S: f64 = 3.0;
 
-/// A time in which a container ran without a pause.
+/// An interval in which a container ran without a gap.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Stretch {
     pub from_s: f64,
     pub to_s: f64,
-    /// Whether it ran before, and was silent in between.
+    /// Whether it follows a gap.
     pub woke: bool,
 }
 
-/// The stretches of each container of one identity.
+/// The intervals of each container of one at-most-once pod.
 pub type Lives = BTreeMap<String, Vec<Stretch>>;
 
-/// Puts together what containers wrote, one line each time: which container, and the machine's clock in seconds. `None`
-/// for what is no such line.
+/// Parses heartbeat lines: the container, and the machine's clock in seconds. `None` if a line is malformed.
 #[must_use]
 pub fn lives(text: &str) -> Option<Lives> {
     let mut lives = Lives::new();
@@ -43,7 +42,7 @@ pub fn lives(text: &str) -> Option<Lives> {
     Some(lives)
 }
 
-/// Two containers of one identity that ran at the same time.
+/// Finds containers of one at-most-once pod that ran at the same time.
 #[must_use]
 pub fn check(identities: &BTreeMap<String, Lives>) -> Vec<Violation> {
     let mut violations = Vec::new();
@@ -51,7 +50,7 @@ pub fn check(identities: &BTreeMap<String, Lives>) -> Vec<Violation> {
         let stretches = lives.iter().flat_map(|(container, all)| all.iter().map(move |one| (container, one)));
         let mut stretches: Vec<_> = stretches.filter(|(_, one)| !is_waking(one)).collect();
         stretches.sort_by(|(_, one), (_, other)| one.from_s.total_cmp(&other.from_s));
-        // The one that goes on longest among those that began before.
+        // The container that ends last among those that began earlier.
         let mut before: Option<(&String, &Stretch)> = None;
         for (container, stretch) in stretches {
             if let Some((other, earlier)) = before

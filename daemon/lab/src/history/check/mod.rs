@@ -1,19 +1,19 @@
-//! The judgement of a history. Pure: the same history is always judged the same.
+//! The history checkers. Pure and deterministic.
 //!
-//! What is promised for which answer:
+//! The guarantee for each response:
 //!
-//! | answer | promise | judged by |
+//! | response | guarantee | checked by |
 //! |---|---|---|
 //! | acknowledged, no warning | it happened once, between request and answer, in one order with all others | [`linear`], [`order`] |
 //! | the same | it is never missing afterwards: not in a later revision of the same epoch, not at the end | [`durable`] |
-//! | acknowledged with a `Warning:` | it happens at some later moment, field by field; a field that somebody else writes meanwhile may go either way, and a deletion wins over edits | [`durable`] |
+//! | acknowledged with a `Warning:` | it happens at some later moment, field by field; a field that others write meanwhile may go either way, and a deletion wins over edits | [`durable`] |
 //! | refused (409, 404, 503, never sent) | it did not happen, and never will | [`agreement`] |
 //! | 504, 500, no answer | it happened wholly or not at all | [`linear`], [`durable`] |
 //! | a read from a named revision on | nothing older than what the client was shown, or 410 | [`sessions`] |
-//! | any read or event | one revision of an object is the same everywhere, and somebody wrote it | [`agreement`] |
-//! | a watch | every change in its order, without a gap, until it says 410 | [`watches`] |
+//! | any read or event | one revision of an object is the same everywhere, and a client wrote it | [`agreement`] |
+//! | a watch | every change in its order, without a gap, until it returns 410 | [`watches`] |
 //!
-//! Beside the clients' history, what containers wrote down themselves is judged: by [`work`] and [`lives`].
+//! Beside the clients' history, the containers' own records are checked by [`work`] and [`lives`].
 
 pub mod agreement;
 pub mod durable;
@@ -31,10 +31,10 @@ mod tests;
 use super::record::History;
 use operations::{Operation, Operations};
 
-/// A promise that was not kept.
+/// A violated guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// What a user has lost.
+    /// The effect on a user.
     pub what: String,
     /// The operations that show it.
     pub operations: Vec<usize>,
@@ -51,12 +51,12 @@ impl Violation {
     }
 }
 
-/// How many violations of one rule are told: the first ones say most.
+/// How many violations of one rule are reported. The first ones are the most informative.
 const TOLD: usize = 5;
-/// How many operations of one violation are told.
+/// How many operations of one violation are reported.
 const SHOWN: usize = 24;
 
-/// Everything that is wrong with a history of objects, and how much was looked at.
+/// All violations in a history of objects.
 #[must_use]
 pub fn judge(history: &History) -> Vec<Violation> {
     let operations = match Operations::of(history) {
@@ -79,7 +79,7 @@ pub fn judge(history: &History) -> Vec<Violation> {
         .collect()
 }
 
-/// Violations as a person reads them: each with the operations that show it, in order.
+/// Formats violations, each with the operations that show it, in order.
 #[must_use]
 pub fn describe(history: &History, violations: &[Violation]) -> String {
     let operations = Operations::of(history);

@@ -1,12 +1,11 @@
-//! A history put together again: each invocation with its outcome, and every version of every object that anybody
-//! was ever shown.
+//! An indexed history: each invocation with its outcome, and every observed version of every object.
 
 use super::Violation;
 use crate::history::record::{Action, Entry, History, Outcome, Told, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// A request and what came of it.
+/// A request and its outcome.
 #[derive(Debug, Clone, Copy)]
 pub struct Operation<'a> {
     pub id: usize,
@@ -14,14 +13,14 @@ pub struct Operation<'a> {
     pub desktop: usize,
     pub action: &'a Action,
     pub invoked_us: u64,
-    /// `u64::MAX` for what was never answered.
+    /// `u64::MAX` if it was never answered.
     pub completed_us: u64,
-    /// `None`: never answered, which is to say unknown.
+    /// `None` if it was never answered, so that the outcome is unknown.
     pub outcome: Option<&'a Outcome>,
 }
 
 impl<'a> Operation<'a> {
-    /// Whether it was acknowledged as ordered.
+    /// Whether it was acknowledged as committed.
     #[must_use]
     pub fn is_ordered(&self) -> bool {
         matches!(self.outcome, Some(Outcome::Ordered { .. }))
@@ -39,13 +38,13 @@ impl<'a> Operation<'a> {
         matches!(self.outcome, Some(Outcome::Refused { .. }))
     }
 
-    /// Whether it is a write of which nobody knows.
+    /// Whether it is a write with an unknown outcome.
     #[must_use]
     pub fn is_unknown(&self) -> bool {
         matches!(self.outcome, None | Some(Outcome::Unknown { .. }))
     }
 
-    /// The version that it was answered.
+    /// The version in its response.
     #[must_use]
     pub fn version(&self) -> Option<&'a Version> {
         match self.outcome? {
@@ -75,7 +74,7 @@ impl fmt::Display for Operation<'_> {
     }
 }
 
-/// Objects can be large and only their ends tell: this much of one is shown.
+/// How much of an object is shown. Objects can be large, and only their ends are informative.
 const BRIEF: usize = 160;
 
 fn brief(text: &str) -> String {
@@ -119,7 +118,7 @@ fn brief_outcome(outcome: &Outcome) -> String {
     }
 }
 
-/// Somebody was shown this version of an object.
+/// An observation of one version of an object.
 #[derive(Debug, Clone)]
 pub struct Sighting<'a> {
     pub name: &'a str,
@@ -128,13 +127,13 @@ pub struct Sighting<'a> {
     pub at_us: u64,
     /// The request, where it was one.
     pub op: Option<usize>,
-    /// Whether the object was gone with this revision, and `version` is what it was last.
+    /// Whether this revision deleted the object, so that `version` is its last state.
     pub deleted: bool,
-    /// Who was shown it, for messages.
+    /// The observer, for messages.
     pub by: String,
 }
 
-/// What one watcher was told, in order.
+/// The events that one watcher received, in order.
 pub type Stream<'a> = Vec<(u64, usize, &'a Told)>;
 
 /// A whole history.
@@ -145,7 +144,7 @@ pub struct Operations<'a> {
     /// In the order in which they were recorded.
     pub sightings: Vec<Sighting<'a>>,
     pub streams: BTreeMap<usize, Stream<'a>>,
-    /// What each desktop held at the end, and when it was asked.
+    /// What each node held at the end, and when it was asked.
     pub finals: Vec<(usize, u64, &'a BTreeMap<String, Version>)>,
 }
 
@@ -181,7 +180,7 @@ impl<'a> Operations<'a> {
         self.all.iter().filter(move |op| op.action.writes() && op.action.name() == Some(name))
     }
 
-    /// The names of all objects that anybody wrote.
+    /// The names of all objects that were written.
     #[must_use]
     pub fn names(&self) -> BTreeSet<&'a str> {
         self.all.iter().filter(|op| op.action.writes()).filter_map(|op| op.action.name()).collect()
@@ -211,7 +210,7 @@ impl<'a> Operations<'a> {
             return Err(broken(format!("operation {op} was answered twice")));
         }
         operation.outcome = Some(outcome);
-        // A write of which nobody knows may still be under way.
+        // A write with an unknown outcome may still be in flight.
         operation.completed_us =
             if operation.is_unknown() && operation.action.writes() { u64::MAX } else { at_us };
         let operation = *operation;

@@ -1,8 +1,7 @@
-//! The order that the product itself claims: ordered writes have revisions, those agree with real time, and nothing
-//! stands between a compare-and-set and the revision that it compared with.
+//! Revision order: committed writes have revisions that agree with real time, and no write comes between a compare-and-set and
+//! the revision that it compared.
 //!
-//! [`super::linear`] finds out without the revisions whether there is an order at all; this finds out whether the
-//! revisions tell it.
+//! [`super::linear`] checks without revisions that an order exists; this module checks that the revisions reflect it.
 
 use super::Violation;
 use super::operations::{Operation, Operations};
@@ -17,13 +16,13 @@ pub fn check(operations: &Operations) -> Vec<Violation> {
     violations
 }
 
-/// The ordered writes that were told their revision.
+/// The committed writes whose response had a revision.
 fn ordered<'s>(operations: &'s Operations) -> impl Iterator<Item = (u64, &'s Operation<'s>)> {
     let writes = operations.all.iter().filter(|op| op.action.writes() && op.is_ordered());
     writes.filter_map(|op| Some((op.version()?.revision, op)))
 }
 
-/// What was answered before another write was asked for has the smaller revision, whichever objects they are of.
+/// A write that completed before another was invoked has the smaller revision, even across objects.
 fn real_time(operations: &Operations) -> Vec<Violation> {
     let mut by_revision: Vec<_> = ordered(operations).collect();
     by_revision.sort_by_key(|(revision, _)| *revision);

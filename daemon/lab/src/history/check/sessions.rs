@@ -1,13 +1,12 @@
-//! A client that says which revision it has been shown is never shown anything older, through whichever desktop, or is told
-//! that its revision is valid no more (410), and begins anew.
+//! Monotonic reads: a client that sends its last seen revision never gets older data from any node. It may get 410 instead, and
+//! then starts over.
 
 use super::Violation;
 use super::operations::Operations;
 use crate::history::record::{Action, Outcome};
 use std::collections::BTreeMap;
 
-/// Per client and object: an answer not older than the last one. An object that was there is absent only if somebody
-/// may have deleted it.
+/// Per client and object, no response is older than the previous one. An object may vanish only if a client may have deleted it.
 #[must_use]
 pub fn check(operations: &Operations) -> Vec<Violation> {
     let mut violations = Vec::new();

@@ -1,12 +1,12 @@
-//! A watch tells every change once, in order, without a gap, until it says 410; what it tells makes sense (nothing
-//! is added that is there, nothing changed or deleted that is not).
+//! A watch delivers every change once, in order and without gaps, until it returns 410. Its events are consistent: no addition of
+//! an existing object, and no change or deletion of a missing one.
 
 use super::Violation;
 use super::operations::{Operations, Stream};
 use crate::history::record::Told;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Every watcher's stream against every change that anybody knows of.
+/// Checks every watcher's stream against all known changes.
 #[must_use]
 pub fn check(operations: &Operations) -> Vec<Violation> {
     // What is known of all changes: (revision, name).
@@ -19,12 +19,12 @@ pub fn check(operations: &Operations) -> Vec<Violation> {
     streams.flat_map(|(watcher, stream)| one(*watcher, stream, &known)).collect()
 }
 
-/// What a watcher has been told since its last new beginning.
+/// What a watcher has received since its last list.
 struct Since<'a> {
     begun: u64,
     last: u64,
     told: BTreeSet<(u64, &'a str)>,
-    /// Whether an object is there, as far as it was told.
+    /// Whether each object exists, according to those events.
     there: BTreeMap<&'a str, bool>,
 }
 
@@ -50,7 +50,7 @@ fn one<'a>(
                 since = Some(Since { begun: *revision, last: *revision, told: BTreeSet::new(), there });
             }
             Told::Opened { .. } | Told::Ended { .. } => {}
-            // The beginning that follows may be at an older revision: another group's are not compared.
+            // The next list may have an older revision: revisions of different groups are not comparable.
             Told::Expired => violations.extend(since.take().and_then(|since| gaps(watcher, &since, known))),
             Told::Added { name, version }
             | Told::Modified { name, version }
@@ -78,9 +78,9 @@ fn one<'a>(
     violations
 }
 
-/// The changes between beginning and end that it was not told of.
+/// The changes between its first and last revision that it missed.
 fn gaps(watcher: usize, since: &Since, known: &BTreeMap<(u64, &str), Option<usize>>) -> Option<Violation> {
-    // Of the last revision itself another change may have been on its way.
+    // Another change of the last revision may still have been in flight.
     let missed: Vec<_> = known
         .range((since.begun + 1, "")..(since.last.max(since.begun + 1), ""))
         .filter(|((revision, name), _)| !since.told.contains(&(*revision, *name)))

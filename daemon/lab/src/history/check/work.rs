@@ -1,16 +1,16 @@
-//! What containers left behind outside of the product, against what the product says that it ran.
+//! Compares the containers' own records with what gaggle reports that it ran.
 
 use super::Violation;
 use super::lives::{self, Lives};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is known of the work that went along with a history.
+/// The records of the workloads that ran beside a history.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Evidence {
-    /// By which bindings each pod that must not run twice has begun, as its containers wrote down: `EPOCH.TERM` of the
-    /// leader that chose the desktop.
+    /// For each pod that must not run twice, the bindings under which its containers started: `EPOCH.TERM` of the leader that
+    /// chose the node.
     pub starts: BTreeMap<String, Vec<String>>,
-    /// The pods that finished each index of the Job, as their containers wrote down.
+    /// The pods that finished each index of the Job, by their containers' records.
     pub finished: BTreeMap<usize, BTreeSet<String>>,
     /// How many indexes the Job has.
     pub completions: usize,
@@ -20,21 +20,21 @@ pub struct Evidence {
     pub succeeded: usize,
     /// The revision at which the Job first said that an index is completed.
     pub completed_at: BTreeMap<usize, u64>,
-    /// The Job's pods as they were made: index and revision.
+    /// The index and creation revision of each of the Job's pods.
     pub born: BTreeMap<String, (usize, u64)>,
-    /// When the containers of each identity ran, as they wrote down.
+    /// When the containers of each at-most-once pod ran, by their own records.
     pub identities: BTreeMap<String, Lives>,
-    /// How many identities there are.
+    /// The number of at-most-once pods.
     pub members: usize,
 }
 
-/// Everything that is wrong with it.
+/// All violations in the evidence.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut wrong = Vec::new();
     for (pod, bindings) in &evidence.starts {
-        // A binding that only voters knew who were all lost at once is made again by the next epoch. Whatever must not run
-        // twice even then is an identity.
+        // If all voters that knew a binding are lost at once, the next epoch binds the pod again. Only at-most-once pods are safe
+        // from that.
         let epochs: BTreeSet<&str> =
             bindings.iter().filter_map(|binding| binding.split('.').next()).collect();
         if epochs.len() < bindings.len() {

@@ -113,7 +113,7 @@ fn every_kind_of_fault_occurs() {
         })
         .collect();
     // Four cuts, and two each of kill, power cut, sleep, addresses and clocks; and all together, crash, leave, one way,
-    // flap, loss, two of the disk, engine, processor.
+    // flap, loss, two of the disk, engine, CPU.
     assert_eq!(kinds.len(), 24, "{kinds:?}");
     let fittings: BTreeSet<_> = many().map(|(_, fitting, _)| (fitting.own_clock, fitting.own_disk)).collect();
     assert_eq!(fittings.len(), 4, "every one is tried");
