@@ -26,7 +26,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// As much of a termination message as Kubernetes keeps.
 pub const MESSAGE_BYTES: u64 = 4096;
 
-/// Sockets, sticky and set-group bits for directories that a group owns.
+/// For directories that a group owns. The set-group-ID bit gives new files that group.
 const GROUP_DIR_MODE: u32 = 0o2775;
 const SCRATCH_MODE: u32 = 0o777;
 

@@ -88,7 +88,7 @@ impl fmt::Display for Report {
 /// # Errors
 /// When there are fewer nodes, and when something never happens, which is the failure of a rule.
 pub async fn simulate(nodes: usize, seed: u64) -> anyhow::Result<Report> {
-    anyhow::ensure!(nodes >= 3, "{nodes} nodes are no flock: simulate three or more");
+    anyhow::ensure!(nodes >= 3, "{nodes} nodes are no cluster: simulate three or more");
     let mut cluster = Cluster::start(nodes, seed).await?;
     let all: BTreeSet<usize> = (0..nodes).collect();
     cluster

@@ -124,7 +124,6 @@ pub fn may_order(voters: usize, there: usize, max_voters: usize, leads_for_ms: u
 
 /// A node's durable promises. They are on disk before any answer that depends on them is sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename = "Word")]
 pub struct PromiseRecord {
     /// The lineage whose leader gets leases; `None` before the first lease.
     pub given: Option<Lineage>,

@@ -59,7 +59,8 @@ pub fn interruption(input: &Input, pod: &PodStanding) -> Option<Verdict> {
         return None;
     }
     let status = input.memory.status.as_ref().or(input.context.pod.status.as_ref());
-    let condition = status.and_then(|status| status.conditions.iter().flatten().find(|it| is_own_condition(it)));
+    let condition =
+        status.and_then(|status| status.conditions.iter().flatten().find(|it| is_own_condition(it)));
     let reported = condition.is_some();
     let interrupted = match pod.running().next() {
         Some((_, observed)) => {

@@ -173,7 +173,8 @@ fn stand<'a>(
         _ => None,
     });
     // The status may know of a start that the engine no longer shows.
-    let lost = reported.filter(|reported| newest.is_none_or(|newest| newest.restart_count < reported.restart_count));
+    let lost =
+        reported.filter(|reported| newest.is_none_or(|newest| newest.restart_count < reported.restart_count));
     let current = match (&lost, newest) {
         (Some(reported), _) => Current::Ended(Box::new(reported.clone())),
         (None, None) => Current::Absent,

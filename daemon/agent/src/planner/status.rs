@@ -58,7 +58,8 @@ pub fn compose(input: &Input, pod: &PodStanding, draft: &Draft) -> PodStatus {
     let mut conditions =
         conditions::merge(last.or(existing).map(|_| merged_base(existing, last)).as_ref(), own, input.now);
     // Leader contact resumed before the pod was fenced.
-    conditions.retain(|condition| terminal || disrupted.is_some() || !interruption::is_own_condition(condition));
+    conditions
+        .retain(|condition| terminal || disrupted.is_some() || !interruption::is_own_condition(condition));
     let host_ips = &input.context.desktop.host_ips;
     PodStatus {
         conditions: Some(conditions),
@@ -93,7 +94,8 @@ pub fn compose(input: &Input, pod: &PodStanding, draft: &Draft) -> PodStatus {
 pub fn with_others(mut status: PodStatus, shown: Option<&PodStatus>) -> PodStatus {
     let noted = shown.and_then(|shown| shown.conditions.as_deref()).unwrap_or_default();
     let conditions = status.conditions.get_or_insert_default();
-    let of_others = |one: &&PodCondition| !OWN.contains(&one.type_.as_str()) && !interruption::is_own_condition(one);
+    let of_others =
+        |one: &&PodCondition| !OWN.contains(&one.type_.as_str()) && !interruption::is_own_condition(one);
     for condition in noted.iter().filter(of_others) {
         if conditions.iter().all(|known| known.type_ != condition.type_) {
             conditions.push(condition.clone());

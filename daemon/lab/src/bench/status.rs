@@ -97,7 +97,7 @@ impl Bench {
     pub fn assembled(&self, members: &[usize]) -> Result<ClusterStatus> {
         let mut names: Vec<_> = members.iter().map(|&index| self.desktop(index).name()).collect();
         names.sort();
-        self.wait_until(ASSEMBLES_WITHIN, &format!("{names:?} to be one flock"), || {
+        self.wait_until(ASSEMBLES_WITHIN, &format!("{names:?} to be one cluster"), || {
             agree(members, members.len(), |index| self.desktop(index).status()).map(Some)
         })
     }
