@@ -22,11 +22,7 @@ pub fn read(place: &Place, file: &Path) -> Result<Kubeconfig> {
         paths.extend(files.into_iter().flatten());
     }
     for path in paths.into_iter().filter(|path| !path.is_empty()) {
-        let beside = file.parent().unwrap_or(file).join(&*path);
-        // Earlier releases looked in the current directory.
-        if beside.exists() {
-            *path = beside.to_string_lossy().into_owned();
-        }
+        *path = file.parent().unwrap_or(file).join(&*path).to_string_lossy().into_owned();
     }
     Ok(config)
 }
