@@ -61,7 +61,7 @@ pub struct NodeStatus {
     pub owner_active: Option<bool>,
 }
 
-/// What a node offers to pods, and how many it has. [`NodeStatus`] cannot gain fields without breaking its users.
+/// What a node offers to pods, and how many it has.
 #[derive(Debug, Serialize)]
 pub(super) struct Capacity {
     cpu_millis: i64,

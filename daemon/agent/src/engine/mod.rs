@@ -10,7 +10,7 @@ mod pause;
 
 pub(crate) use docker::{CapHits, ContainerMemory, has_image_source};
 pub use docker::{Docker, PodCgroup};
-pub(crate) use options::Options;
+pub use options::Options;
 pub use pause::{PAUSE_IMAGE, pause_image};
 
 use futures::stream::BoxStream;
@@ -287,6 +287,7 @@ pub struct ContainerSpec {
     pub capabilities_add: Vec<String>,
     pub capabilities_drop: Vec<String>,
     pub stop_signal: Option<String>,
+    pub options: Options,
 }
 
 /// Environment and arguments may hold secrets, so they are left out.

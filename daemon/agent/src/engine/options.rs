@@ -1,13 +1,7 @@
-//! Further settings of a container. They travel in a label of its [`ContainerSpec`], which cannot gain fields.
+//! The settings of a container that depend on what the engine supports.
 
-use super::ContainerSpec;
-use serde::{Deserialize, Serialize};
-
-const LABEL: &str = "gaggle.dev/options";
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct Options {
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Options {
     /// One of the engine's OCI runtimes.
     pub runtime: Option<String>,
     /// How many NVIDIA GPUs it gets for itself.
@@ -31,18 +25,5 @@ pub(crate) struct Options {
     /// Its log is an output, and must keep every byte.
     pub exact_log: bool,
     /// The id of an ended container, whose files it begins with.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub continues: Option<String>,
-}
-
-impl Options {
-    pub fn of(spec: &ContainerSpec) -> Self {
-        spec.labels.get(LABEL).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
-    }
-
-    pub fn add_to(&self, spec: &mut ContainerSpec) {
-        if *self != Self::default() {
-            spec.labels.insert(LABEL.to_owned(), serde_json::json!(self).to_string());
-        }
-    }
 }

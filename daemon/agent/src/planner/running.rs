@@ -7,7 +7,6 @@ use super::input::Input;
 use super::memory::Hook;
 use super::standing::{Current, Ended, PodStanding, Standing};
 use super::{ending, images};
-use crate::engine::Options;
 use crate::identity::spec_hash;
 use crate::spec::{self, Volume, is_sidecar, is_workflow_step};
 use gaggle_sched::controller::node::FIXED_RESTART_DELAY;
@@ -345,9 +344,7 @@ impl Starts<'_, '_> {
             }
             Ok((mut spec, needs)) => {
                 spec.image = image;
-                if let Some(id) = retried_container(self.input, standing) {
-                    Options { continues: Some(id.to_owned()), ..Options::of(&spec) }.add_to(&mut spec);
-                }
+                spec.options.continues = retried_container(self.input, standing).map(str::to_owned);
                 match self.process_namespace(&container.name) {
                     Ok(namespace) => spec.pid = namespace.or(spec.pid),
                     Err(waiting) => return self.wait(standing, waiting),

@@ -86,7 +86,7 @@ pub fn container(
     };
     resources::apply(context, container, &mut spec);
     secure(&mut spec, pod.security_context.as_ref(), container);
-    super::options::options(context, container, restart_count)?.add_to(&mut spec);
+    spec.options = super::options::options(context, container, restart_count)?;
     Ok((spec, Needs { sub_paths, message, image_user }))
 }
 

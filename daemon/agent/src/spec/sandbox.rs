@@ -61,12 +61,11 @@ pub fn sandbox(context: &Context, restart_count: u32) -> Result<ContainerSpec, S
     let own =
         sysctls.filter(|sysctl| !is_host_sysctl(&sysctl.name, host_network, pod.host_ipc == Some(true)));
     spec.sysctls = own.map(|sysctl| (sysctl.name.clone(), sysctl.value.clone())).collect();
-    Options {
+    spec.options = Options {
         shm_bytes: super::options::shm_bytes(context),
         memory_group: super::options::memory_group(context.pod),
         ..Options::default()
-    }
-    .add_to(&mut spec);
+    };
     Ok(spec)
 }
 

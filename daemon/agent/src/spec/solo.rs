@@ -1,6 +1,6 @@
 //! Solo pods: those whose only container can hold the pod's namespaces itself, which saves the sandbox container.
 
-use crate::engine::{ContainerSpec, Mount, Network, Options, ROUTED_ADDRESS};
+use crate::engine::{ContainerSpec, Mount, Network, ROUTED_ADDRESS};
 use crate::identity::{PodId, Role, container_name};
 use k8s_openapi::api::core::v1::{Pod, SecurityContext};
 use std::path::Path;
@@ -46,9 +46,8 @@ pub fn absorb(container: &mut ContainerSpec, sandbox: &ContainerSpec, gate: &Pat
     container.labels.extend(address.map(|(label, address)| (label.clone(), address.clone())));
     let is_message = |mount: &&Mount| matches!(mount, Mount::Bind { source, .. } if message_file == source);
     let message = container.mounts.iter().find(is_message).map(|mount| mount.target().to_string_lossy());
-    let command_prefix = vec![GATE.to_owned(), message.unwrap_or_default().into_owned()];
-    Options { command_prefix, shm_bytes: Options::of(sandbox).shm_bytes, ..Options::of(container) }
-        .add_to(container);
+    container.options.command_prefix = vec![GATE.to_owned(), message.unwrap_or_default().into_owned()];
+    container.options.shm_bytes = sandbox.options.shm_bytes;
     container.mounts.push(Mount::Bind {
         source: gate.to_string_lossy().into_owned(),
         target: GATE.to_owned(),

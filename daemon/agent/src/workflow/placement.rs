@@ -3,7 +3,7 @@
 //! The pod names each as a mount. A mount point cannot be replaced or moved, and inside a volume it would leave an empty
 //! file behind. So an input is copied into the writable volume around it, or else into the container if nothing shares it.
 
-use crate::engine::{ContainerSpec, Mount, Options};
+use crate::engine::{ContainerSpec, Mount};
 use crate::files::tree;
 use crate::spec::{SubPath, is_workflow_step};
 use gaggle_workflow::task::{GIT_VOLUME, INPUTS_VOLUME};
@@ -85,9 +85,7 @@ impl Inputs {
                 _ => {}
             }
         }
-        if !copies.is_empty() {
-            Options { copies, ..Options::of(spec) }.add_to(spec);
-        }
+        spec.options.copies.extend(copies);
         Placement(into_volumes)
     }
 }
@@ -172,7 +170,7 @@ mod tests {
             copied.iter().map(|copy| [&copy.input, &copy.volume].map(|path| path.to_str().unwrap())),
         );
         assert_eq!(copied, [["/src/f", "/src"], ["/work/d", "/work"], ["/work/d/f", "/work"]]);
-        assert_eq!(Options::of(&spec).copies, ["/own"]);
+        assert_eq!(spec.options.copies, ["/own"]);
         assert_eq!((spec.mounts.len(), sub_paths.len()), (12, 9), "the absent input has no mount");
     }
 }

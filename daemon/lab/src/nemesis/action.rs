@@ -1,4 +1,4 @@
-//! Everything that a lab can inject. [`Fault`] is a public enum and cannot grow, so the other kinds are beside it.
+//! Everything that a lab can inject. A [`Fault`] takes nodes out of the cluster or changes them; the others load them or hit pods.
 
 use super::act::{self, Roles};
 use super::fault::{Fault, Who};

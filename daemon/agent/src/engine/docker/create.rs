@@ -34,12 +34,13 @@ pub(super) async fn retry_lost_reads<F: Future<Output = Result<(), EngineError>>
 
 impl Docker {
     pub(super) async fn create_container(&self, spec: &ContainerSpec) -> Result<String, EngineError> {
-        let (options, mut body) = (Options::of(spec), translate::create_body(spec));
-        self.check_confinement(&options).await?;
+        let options = &spec.options;
+        let mut body = translate::create_body(spec);
+        self.check_confinement(options).await?;
         let version = self.client.client_version();
         let host = body.host_config.get_or_insert_default();
         let version = (version.major_version, version.minor_version);
-        apply(&options, version, host)?;
+        apply(options, version, host)?;
         if body.network_disabled == Some(true) && Path::new("/proc/sys/net/ipv6").exists() {
             // As this Docker does in the networks that it sets up.
             let interfaces = if version < IPV6_LOOPBACK_SINCE { "all" } else { "default" };
