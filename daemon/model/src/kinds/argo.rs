@@ -6,7 +6,7 @@ use gaggle_workflow::names::GROUP;
 use serde_json::{Value, json};
 use std::sync::{Arc, LazyLock};
 
-pub static KINDS: LazyLock<Vec<Arc<Kind>>> = LazyLock::new(|| {
+pub(crate) static KINDS: LazyLock<Vec<Arc<Kind>>> = LazyLock::new(|| {
     let columns = json!([
         {"name": "Status", "type": "string", "jsonPath": ".status.phase"},
         {"name": "Age", "type": "date", "jsonPath": ".status.startedAt"},

@@ -72,7 +72,7 @@ impl Kind {
             kind: entry.kind.into(),
             list: format!("{}List", entry.kind),
             plural: entry.plural.into(),
-            singular: entry.singular.into(),
+            singular: entry.kind.to_lowercase(),
             short_names: owned(entry.short_names),
             categories: owned(entry.categories),
             scope: entry.scope,
@@ -84,7 +84,7 @@ impl Kind {
         }
     }
 
-    pub fn of_definition(names: Names, version: definition::Version) -> Self {
+    pub(crate) fn of_definition(names: Names, version: definition::Version) -> Self {
         Self { names, of: Of::Definition(Box::new(version)) }
     }
 

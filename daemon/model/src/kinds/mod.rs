@@ -21,7 +21,7 @@ mod network;
 mod policy;
 mod storage;
 mod strategy;
-pub mod version;
+pub(crate) mod version;
 pub(crate) mod vertical;
 
 pub use catalogue::{Catalogue, Kinds};
@@ -29,10 +29,12 @@ pub use field::{Field, Selectable};
 pub use kind::{Kind, Names};
 pub use strategy::{Propagation, Strategy};
 
-use super::schema::Describe;
+use super::schema::{Describe, describe};
 use super::table::Column;
-use super::validate::Problems;
+use super::validate::{self, Problems};
 use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::schemars::JsonSchema;
+use k8s_openapi::{ClusterResourceScope, NamespaceResourceScope, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -99,7 +101,6 @@ pub struct Entry {
     pub version: &'static str,
     pub kind: &'static str,
     pub plural: &'static str,
-    pub singular: &'static str,
     pub short_names: &'static [&'static str],
     pub categories: &'static [&'static str],
     pub scope: Scope,
@@ -126,8 +127,52 @@ pub struct Entry {
     pub decode: fn(&Value) -> Result<Value, String>,
 }
 
+/// The scope that `k8s-openapi` gives a type.
+trait TypeScope {
+    const SCOPE: Scope;
+}
+
+impl TypeScope for NamespaceResourceScope {
+    const SCOPE: Scope = Scope::Namespaced;
+}
+
+impl TypeScope for ClusterResourceScope {
+    const SCOPE: Scope = Scope::Cluster;
+}
+
+impl Entry {
+    /// The entry of a type with its table, and no defaults, checks or subresources.
+    const fn of<T>(columns: &'static [Column], cells: fn(&Value, Timestamp) -> Vec<Value>) -> Self
+    where
+        T: Resource<Scope: TypeScope> + JsonSchema + Serialize + DeserializeOwned,
+    {
+        Self {
+            group: T::GROUP,
+            version: T::VERSION,
+            kind: T::KIND,
+            plural: T::URL_PATH_SEGMENT,
+            short_names: &[],
+            categories: &[],
+            scope: <T::Scope as TypeScope>::SCOPE,
+            keeping: Keeping::Intent,
+            strategy: Strategy::USUAL,
+            subresources: &[],
+            fields: &[],
+            columns,
+            cells,
+            begin: |_| {},
+            default: |_| {},
+            validate: |_, _| {},
+            validate_update: |_, _, _| {},
+            name: validate::subdomain,
+            schema: describe::<T>,
+            decode: decode_as::<T>,
+        }
+    }
+}
+
 /// Another version or group in which objects are served that are kept as an entry of the table has them.
-pub struct Twin {
+pub(crate) struct Twin {
     /// In this form; but its cells are of what is kept.
     pub entry: Entry,
     /// The group in which they are kept, under the same plural.
@@ -196,13 +241,6 @@ fn decode_as<T: Serialize + DeserializeOwned>(value: &Value) -> Result<Value, St
     let typed = T::deserialize(value).map_err(|error| error.to_string())?;
     serde_json::to_value(typed).map_err(|error| error.to_string())
 }
-
-fn nothing(_: &mut Value) {}
-
-fn any_update(_: &Value, _: &Value, _: &mut Problems) {}
-
-/// Objects whose content needs no check beyond its type.
-fn any_content(_: &Value, _: &mut Problems) {}
 
 #[cfg(test)]
 mod tests {

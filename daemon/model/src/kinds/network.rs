@@ -1,7 +1,6 @@
 //! The kinds of the groups `networking.k8s.io` and `discovery.k8s.io`. They are kept for who asks for them.
 
-use super::{Entry, Keeping, Scope, Strategy, Subresource, any_update, decode_as, nothing};
-use crate::schema::describe;
+use super::{Entry, Keeping, Strategy, Subresource};
 use crate::value::set;
 use crate::{defaults, table, validate};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -10,95 +9,32 @@ use serde_json::{Value, json};
 
 pub(super) static KINDS: &[Entry] = &[
     Entry {
-        group: "networking.k8s.io",
-        version: "v1",
-        kind: "IngressClass",
-        plural: "ingressclasses",
-        singular: "ingressclass",
-        short_names: &[],
-        categories: &[],
-        scope: Scope::Cluster,
-        keeping: Keeping::Intent,
         strategy: Strategy::USUAL.counting("spec"),
-        subresources: &[],
-        fields: &[],
-        columns: table::network::INGRESS_CLASS,
-        cells: table::network::ingress_class,
-        begin: nothing,
         default: defaults::network::ingress_class,
         validate: validate::ingress::class,
         validate_update: validate::ingress::class_update,
-        name: validate::subdomain,
-        schema: describe::<IngressClass>,
-        decode: decode_as::<IngressClass>,
+        ..Entry::of::<IngressClass>(table::network::INGRESS_CLASS, table::network::ingress_class)
     },
     Entry {
-        group: "networking.k8s.io",
-        version: "v1",
-        kind: "Ingress",
-        plural: "ingresses",
-        singular: "ingress",
         short_names: &["ing"],
-        categories: &[],
-        scope: Scope::Namespaced,
-        keeping: Keeping::Intent,
         strategy: Strategy::USUAL.counting("spec"),
         subresources: &[Subresource::Status],
-        fields: &[],
-        columns: table::network::INGRESS,
-        cells: table::network::ingress,
         begin: |ingress: &mut Value| set(ingress, "status", json!({"loadBalancer": {}})),
-        default: nothing,
         validate: validate::ingress::ingress,
-        validate_update: any_update,
-        name: validate::subdomain,
-        schema: describe::<Ingress>,
-        decode: decode_as::<Ingress>,
+        ..Entry::of::<Ingress>(table::network::INGRESS, table::network::ingress)
     },
     Entry {
-        group: "networking.k8s.io",
-        version: "v1",
-        kind: "NetworkPolicy",
-        plural: "networkpolicies",
-        singular: "networkpolicy",
         short_names: &["netpol"],
-        categories: &[],
-        scope: Scope::Namespaced,
-        keeping: Keeping::Intent,
         strategy: Strategy::USUAL.counting("spec"),
-        subresources: &[],
-        fields: &[],
-        columns: table::network::POLICY,
-        cells: table::network::policy,
-        begin: nothing,
         default: defaults::network::policy,
         validate: validate::network_policy::policy,
-        validate_update: any_update,
-        name: validate::subdomain,
-        schema: describe::<NetworkPolicy>,
-        decode: decode_as::<NetworkPolicy>,
+        ..Entry::of::<NetworkPolicy>(table::network::POLICY, table::network::policy)
     },
     Entry {
-        group: "discovery.k8s.io",
-        version: "v1",
-        kind: "EndpointSlice",
-        plural: "endpointslices",
-        singular: "endpointslice",
-        short_names: &[],
-        categories: &[],
-        scope: Scope::Namespaced,
         keeping: Keeping::Ordered,
-        strategy: Strategy::USUAL,
-        subresources: &[],
-        fields: &[],
-        columns: table::network::SLICE,
-        cells: table::network::slice,
-        begin: nothing,
         default: defaults::network::slice,
         validate: validate::endpoints::slice,
         validate_update: validate::endpoints::slice_update,
-        name: validate::subdomain,
-        schema: describe::<EndpointSlice>,
-        decode: decode_as::<EndpointSlice>,
+        ..Entry::of::<EndpointSlice>(table::network::SLICE, table::network::slice)
     },
 ];

@@ -34,12 +34,12 @@ pub struct Strategy {
     /// The field whose changes `metadata.generation` counts; empty: objects have no such number.
     pub counted: &'static str,
     /// What whoever writes an object is told whose promise nobody keeps here; empty: nothing.
-    pub unheeded: &'static str,
+    pub(crate) unheeded: &'static str,
 }
 
 impl Strategy {
     /// That of most kinds.
-    pub const USUAL: Self = Self {
+    pub(crate) const USUAL: Self = Self {
         verbs: EVERYTHING,
         updates_unconditionally: true,
         creates_on_update: false,
@@ -50,11 +50,11 @@ impl Strategy {
         unheeded: "",
     };
     /// That of kinds whose objects are replaced only by who says which revision he has read.
-    pub const CONDITIONAL: Self = Self { updates_unconditionally: false, ..Self::USUAL };
+    pub(crate) const CONDITIONAL: Self = Self { updates_unconditionally: false, ..Self::USUAL };
     /// That of kinds whose deleted objects are shown once more.
-    pub const SHOWN_DELETED: Self = Self { returns_deleted: true, ..Self::USUAL };
+    pub(crate) const SHOWN_DELETED: Self = Self { returns_deleted: true, ..Self::USUAL };
     /// That of kinds whose objects a `PUT` also makes.
-    pub const MADE_BY_PUT: Self = Self { creates_on_update: true, ..Self::USUAL };
+    pub(crate) const MADE_BY_PUT: Self = Self { creates_on_update: true, ..Self::USUAL };
 
     /// The same where `metadata.generation` counts the changes of this field.
     pub const fn counting(self, field: &'static str) -> Self {
@@ -62,7 +62,7 @@ impl Strategy {
     }
 
     /// The same where nobody does what the objects ask for: `told` says so.
-    pub const fn unheeded(self, told: &'static str) -> Self {
+    pub(crate) const fn unheeded(self, told: &'static str) -> Self {
         Self { unheeded: told, ..self }
     }
 }

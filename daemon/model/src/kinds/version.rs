@@ -4,7 +4,7 @@ use std::cmp::{Ordering, Reverse};
 
 /// Sorts the version that clients should prefer first: v2, v1, v1beta2, v1beta1, v1alpha1, and then others by name
 /// (kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definition-versioning).
-pub fn by_priority(a: &str, b: &str) -> Ordering {
+pub(crate) fn by_priority(a: &str, b: &str) -> Ordering {
     match (rank(a), rank(b)) {
         (Some(a), Some(b)) => Reverse(a).cmp(&Reverse(b)),
         (Some(_), None) => Ordering::Less,

@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 const GROUP: &str = "autoscaling.k8s.io";
 const KIND: &str = "VerticalPodAutoscaler";
 
-pub static KINDS: LazyLock<Vec<Arc<Kind>>> =
+pub(crate) static KINDS: LazyLock<Vec<Arc<Kind>>> =
     LazyLock::new(|| definition::kinds_of(&definition()).into_iter().map(Arc::new).collect());
 
 pub fn is_built_in(kind: &Kind) -> bool {
