@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 /// The nodes that [`run`] needs.
 pub const NODES: usize = 3;
 /// The size of each node's disk.
-pub const DISK_MEGABYTES: u64 = 300;
+pub(crate) const DISK_MEGABYTES: u64 = 300;
 const USERS: usize = 3;
 const INPUT_BYTES: usize = 2_500_000;
 const RESULT_BYTES: usize = 100_000;

@@ -2,14 +2,15 @@
 //!
 //! Blocking, so it is called from `spawn_blocking`. It must not interpret the files.
 
-pub mod layouts;
-pub mod nested;
-pub mod network;
-pub mod pins;
+pub(crate) mod layouts;
+pub(crate) mod nested;
+pub(crate) mod network;
+pub(crate) mod pins;
 mod sub_path;
-pub mod tree;
+pub(crate) mod tree;
 
-pub use sub_path::{find as find_sub_path, find_existing as find_existing_sub_path};
+pub(crate) use sub_path::find as find_sub_path;
+pub(crate) use sub_path::find_existing as find_existing_sub_path;
 
 use super::PodTokens;
 use super::spec::{Content, File, MessageFile, Source, TokenSpec, Volume};
@@ -24,7 +25,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// As much of a termination message as Kubernetes keeps.
-pub const MESSAGE_BYTES: u64 = 4096;
+pub(crate) const MESSAGE_BYTES: u64 = 4096;
 
 /// For directories that a group owns. The set-group-ID bit gives new files that group.
 const GROUP_DIR_MODE: u32 = 0o2775;
@@ -40,7 +41,7 @@ pub struct FileError {
 }
 
 impl FileError {
-    pub fn is_denied(&self) -> bool {
+    pub(crate) fn is_denied(&self) -> bool {
         self.source.kind() == io::ErrorKind::PermissionDenied
     }
 
@@ -61,7 +62,11 @@ fn at<'p>(what: &'static str, path: &'p Path) -> impl FnOnce(io::Error) -> FileE
 }
 
 /// Creates the sources of a container's mounts.
-pub fn prepare(volumes: &[Volume], message: &MessageFile, tokens: &dyn PodTokens) -> Result<(), FileError> {
+pub(crate) fn prepare(
+    volumes: &[Volume],
+    message: &MessageFile,
+    tokens: &dyn PodTokens,
+) -> Result<(), FileError> {
     for volume in volumes {
         match &volume.source {
             Source::Scratch(dir) => scratch(dir, volume.group)?,
@@ -186,7 +191,7 @@ fn contents(dir: &Path, files: &[File], group: Option<u32>, tokens: &dyn PodToke
 }
 
 /// The tokens among the files of a pod's volumes.
-pub fn token_specs(volumes: &[Volume]) -> impl Iterator<Item = &TokenSpec> {
+pub(crate) fn token_specs(volumes: &[Volume]) -> impl Iterator<Item = &TokenSpec> {
     let files = volumes.iter().flat_map(|volume| match &volume.source {
         Source::Files { files, .. } => files.as_slice(),
         _ => &[],
@@ -199,7 +204,7 @@ pub fn token_specs(volumes: &[Volume]) -> impl Iterator<Item = &TokenSpec> {
 
 /// Which files of a running pod to rewrite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Renew {
+pub(crate) enum Renew {
     /// Those from ConfigMaps, Secrets and the downward API.
     Contents,
     /// The tokens as well, before they expire.
@@ -208,7 +213,7 @@ pub enum Renew {
 
 /// Updates a running pod's files. As in Kubernetes, containers see the change unless they mounted a single file. A failing volume
 /// does not stop the others, which include the pod's tokens. Returns the first error.
-pub fn renew(volumes: &[Volume], which: Renew, tokens: &dyn PodTokens) -> Result<(), FileError> {
+pub(crate) fn renew(volumes: &[Volume], which: Renew, tokens: &dyn PodTokens) -> Result<(), FileError> {
     let mut first = Ok(());
     for volume in volumes {
         if let Source::Files { dir, files } = &volume.source {
@@ -234,7 +239,7 @@ fn renew_one(
 
 /// Serializes the writers of one pod's files.
 #[derive(Default)]
-pub struct Upkeep {
+pub(crate) struct Upkeep {
     writing: Mutex<()>,
     /// The pending update, which the next writer takes.
     due: Mutex<Option<(Vec<Volume>, Renew)>>,
@@ -242,12 +247,12 @@ pub struct Upkeep {
 
 impl Upkeep {
     /// Held while files are written.
-    pub fn writing(&self) -> MutexGuard<'_, ()> {
+    pub(crate) fn writing(&self) -> MutexGuard<'_, ()> {
         self.writing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Replaces the pending update; `true` if no writer is waiting for it yet.
-    pub fn note(&self, volumes: Vec<Volume>, which: Renew) -> bool {
+    pub(crate) fn note(&self, volumes: Vec<Volume>, which: Renew) -> bool {
         let mut due = self.due.lock().unwrap_or_else(PoisonError::into_inner);
         let which = match *due {
             Some((_, Renew::All)) => Renew::All,
@@ -257,7 +262,7 @@ impl Upkeep {
     }
 
     /// Writes the pending update.
-    pub fn renew(&self, tokens: &dyn PodTokens) -> Result<(), FileError> {
+    pub(crate) fn renew(&self, tokens: &dyn PodTokens) -> Result<(), FileError> {
         let _writing = self.writing();
         let due = self.due.lock().unwrap_or_else(PoisonError::into_inner).take();
         due.map_or(Ok(()), |(volumes, which)| renew(&volumes, which, tokens))
@@ -279,7 +284,7 @@ fn remove_others(dir: &Path, wanted: &HashSet<PathBuf>) -> Result<(), FileError>
 }
 
 /// A container's termination message, or empty.
-pub fn message(file: &MessageFile) -> String {
+pub(crate) fn message(file: &MessageFile) -> String {
     let mut text = Vec::new();
     if let Ok(file) = fs::File::open(&file.0) {
         let _ = file.take(MESSAGE_BYTES).read_to_end(&mut text);
@@ -289,7 +294,7 @@ pub fn message(file: &MessageFile) -> String {
 
 /// Removes all of a pod's files; missing ones are no error. If a container left a mount in one of its volumes, nothing is
 /// removed, since that would empty a file system that others may use.
-pub fn remove(dir: &Path) -> Result<(), FileError> {
+pub(crate) fn remove(dir: &Path) -> Result<(), FileError> {
     pins::detach_all(dir);
     if let Some(mounted) = mounted_below(dir).map_err(at("cannot tell what is mounted in", dir))? {
         let busy = at("cannot remove the pod's files while something is mounted at", &mounted);
@@ -328,7 +333,7 @@ fn unescaped(point: &[u8]) -> PathBuf {
 }
 
 /// The uids of the pods that have files below `dir`.
-pub fn pods_with_files(dir: &Path) -> Vec<String> {
+pub(crate) fn pods_with_files(dir: &Path) -> Vec<String> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
 }

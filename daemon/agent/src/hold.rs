@@ -21,7 +21,7 @@ const HOLD_MS: u64 = IDENTITY_HOLD.as_millis() as u64;
 const GAP_MS: u64 = (IDENTITY_FREED_AFTER.as_millis() - IDENTITY_HOLD.as_millis()) as u64;
 /// How long a new daemon waits for the group before starting pods from its saved replica. Joining or bootstrapping a group takes
 /// a third of that.
-pub const START_PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const START_PATIENCE: Duration = Duration::from_secs(20);
 /// Minimum interval between writes of the contact time. An idle leader polls less often, so no write waits for a timer.
 const NOTE_EVERY: Duration = Duration::from_millis(400);
 /// Fixed length of the file's only line, so that updates succeed on a full disk.
@@ -114,7 +114,7 @@ impl Hold {
     }
 
     /// Discards the confirmation, so that at-most-once pods need a new one.
-    pub fn lapse(&self) {
+    pub(crate) fn lapse(&self) {
         self.confirmed.store(false, Ordering::SeqCst);
     }
 
@@ -128,7 +128,7 @@ impl Hold {
         }
     }
 
-    pub fn was_confirmed(&self) -> bool {
+    pub(crate) fn was_confirmed(&self) -> bool {
         self.now().ever
     }
 
@@ -175,7 +175,7 @@ pub fn noted(file: &Path) -> u64 {
 
 /// Saves each leader contact for the next daemon, until the channel closes. No fsync is needed: the value is meaningless after a
 /// reboot.
-pub async fn note_forever(file: PathBuf, mut heard: watch::Receiver<u64>) {
+pub(crate) async fn note_forever(file: PathBuf, mut heard: watch::Receiver<u64>) {
     let boot = boot_id();
     let mut warned = false;
     let mut earliest = Instant::now();

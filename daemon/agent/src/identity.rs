@@ -12,18 +12,18 @@ use std::str::FromStr;
 
 pub const CLUSTER: &str = "gaggle.dev/cluster";
 pub const NODE: &str = "gaggle.dev/node";
-pub const POD_UID: &str = "gaggle.dev/pod-uid";
-pub const POD_NAMESPACE: &str = "gaggle.dev/pod-namespace";
-pub const POD_NAME: &str = "gaggle.dev/pod-name";
+pub(crate) const POD_UID: &str = "gaggle.dev/pod-uid";
+pub(crate) const POD_NAMESPACE: &str = "gaggle.dev/pod-namespace";
+pub(crate) const POD_NAME: &str = "gaggle.dev/pod-name";
 pub const CONTAINER: &str = "gaggle.dev/container";
-pub const RESTART_COUNT: &str = "gaggle.dev/restart-count";
-pub const SPEC_HASH: &str = "gaggle.dev/spec-hash";
-pub const MESSAGE_POLICY: &str = "gaggle.dev/message-policy";
+pub(crate) const RESTART_COUNT: &str = "gaggle.dev/restart-count";
+pub(crate) const SPEC_HASH: &str = "gaggle.dev/spec-hash";
+pub(crate) const MESSAGE_POLICY: &str = "gaggle.dev/message-policy";
 pub const VOLUMES: &str = "gaggle.dev/volumes";
 /// On sandboxes for the pod network: the names of their address in `/etc/hosts`.
-pub const HOST_NAMES: &str = "gaggle.dev/host-names";
+pub(crate) const HOST_NAMES: &str = "gaggle.dev/host-names";
 /// On containers of at-most-once pods.
-pub const SINGLE: &str = "gaggle.dev/single";
+pub(crate) const SINGLE: &str = "gaggle.dev/single";
 /// The fencing token. On pods it is an annotation, written by the binding.
 pub const ATTEMPT: &str = "gaggle.dev/attempt";
 
@@ -107,12 +107,12 @@ pub struct Observed {
     pub restart_count: u32,
     pub attempt: Attempt,
     /// Of the container's spec; empty for a sandbox.
-    pub spec_hash: String,
+    pub(crate) spec_hash: String,
     pub image_id: String,
     /// Memory volumes that are removed with a sandbox.
     pub volumes: Vec<String>,
     /// Whether the last lines of its log stand in for a missing termination message.
-    pub logs_as_message: bool,
+    pub(crate) logs_as_message: bool,
     /// Belongs to an at-most-once pod.
     pub single: bool,
     pub state: RunState,
@@ -166,7 +166,7 @@ impl Owner {
         })
     }
 
-    pub fn labels_for(&self, pod: &Pod, role: &Role, restart_count: u32) -> BTreeMap<String, String> {
+    pub(crate) fn labels_for(&self, pod: &Pod, role: &Role, restart_count: u32) -> BTreeMap<String, String> {
         let id = PodId::of(pod);
         let mut labels: BTreeMap<String, String> = self.labels().into();
         labels.extend([
@@ -185,7 +185,7 @@ impl Owner {
 }
 
 /// The pod and role of a container with these labels.
-pub fn pod_and_role(labels: &BTreeMap<String, String>) -> Option<(PodId, Role)> {
+pub(crate) fn pod_and_role(labels: &BTreeMap<String, String>) -> Option<(PodId, Role)> {
     let label = |name: &str| labels.get(name).cloned();
     let pod = PodId { namespace: label(POD_NAMESPACE)?, name: label(POD_NAME)?, uid: label(POD_UID)? };
     Some((pod, Role::from_label(&label(CONTAINER)?)))
@@ -194,14 +194,14 @@ pub fn pod_and_role(labels: &BTreeMap<String, String>) -> Option<(PodId, Role)> 
 /// How many characters of the uid are in a container's name.
 const UID_IN_NAME: usize = 8;
 
-pub fn container_name(pod: &PodId, role: &Role, restart_count: u32) -> String {
+pub(crate) fn container_name(pod: &PodId, role: &Role, restart_count: u32) -> String {
     let uid: String = pod.uid.chars().filter(char::is_ascii_alphanumeric).take(UID_IN_NAME).collect();
     format!("gaggle_{}_{}_{}_{uid}_{restart_count}", role.as_str(), pod.name, pod.namespace)
 }
 
 /// A digest of a container's mutable fields. Only the image may change, and defaults that a newer version fills in must not cause
 /// a restart.
-pub fn spec_hash(container: &Container) -> String {
+pub(crate) fn spec_hash(container: &Container) -> String {
     use sha2::{Digest, Sha256};
     let image = container.image.as_deref().unwrap_or_default();
     let digest = Sha256::digest(format!("{}\0{image}", container.name));

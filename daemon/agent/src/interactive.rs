@@ -10,7 +10,7 @@ use std::net::{IpAddr, UdpSocket};
 
 /// A running container that accepts exec and attach.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Running {
+pub(crate) struct Running {
     pub id: String,
     /// Whether its main process has a TTY.
     pub tty: bool,
@@ -21,7 +21,7 @@ pub struct Running {
 }
 
 /// Finds the running container. Errors use Kubernetes' wording.
-pub fn running(
+pub(crate) fn running(
     wanted: Option<&Pod>,
     pod: &PodId,
     containers: &BTreeMap<String, Observed>,
@@ -55,14 +55,14 @@ pub fn running(
 
 /// Where the pod's ports are reached from this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Address {
+pub(crate) struct Address {
     pub host: String,
     /// The container whose loopback is tried if the address refuses. `None` if the caller may not use it, or it is the node's.
-    pub sandbox: Option<String>,
+    pub(crate) sandbox: Option<String>,
 }
 
 /// Finds the pod's address. `own` is a non-loopback address of this node.
-pub fn address(
+pub(crate) fn address(
     wanted: Option<&Pod>,
     pod: &PodId,
     containers: &BTreeMap<String, Observed>,
@@ -90,13 +90,13 @@ pub fn address(
 
 /// The first of these addresses that this node has now: its Node's may be stale, and belong to another machine. A node without a
 /// network reports only its loopback, whose servers must stay private.
-pub fn own_address(known: &[String], bridge: Option<IpAddr>) -> Option<IpAddr> {
+pub(crate) fn own_address(known: &[String], bridge: Option<IpAddr>) -> Option<IpAddr> {
     let known = known.iter().filter_map(|address| address.parse::<IpAddr>().ok());
     known.chain(bridge).find(|address| !address.is_loopback() && UdpSocket::bind((*address, 0)).is_ok())
 }
 
 /// Converts an engine error for the API.
-pub fn refusal(error: EngineError) -> StreamError {
+pub(crate) fn refusal(error: EngineError) -> StreamError {
     match error {
         EngineError::NotFound(why) => StreamError::NotFound(why),
         EngineError::Conflict(why) | EngineError::Refused(why) => StreamError::BadRequest(why),

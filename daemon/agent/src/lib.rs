@@ -23,7 +23,7 @@ mod required_paths;
 mod shell;
 pub mod spec;
 mod usage;
-pub mod workflow;
+mod workflow;
 
 pub use engine::EngineError;
 use engine::{Caps, Docker, Engine, Facts, PodCgroup, Processes};

@@ -13,12 +13,12 @@ use std::sync::Arc;
 
 /// The container whose log is requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogTarget {
+pub(crate) struct LogTarget {
     pub id: String,
 }
 
 /// Finds the container. Errors use Kubernetes' wording.
-pub fn target(
+pub(crate) fn target(
     wanted: Option<&Pod>,
     pod: &PodId,
     containers: &BTreeMap<String, Observed>,
@@ -88,7 +88,7 @@ fn waiting<'s>(status: Option<&'s PodStatus>, name: &str) -> Option<&'s str> {
 }
 
 /// Opens the log.
-pub fn open(
+pub(crate) fn open(
     engine: &Arc<dyn Engine>,
     target: &LogTarget,
     options: &LogOptions,

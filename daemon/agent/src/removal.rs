@@ -5,7 +5,7 @@ use crate::files::{self, FileError};
 use std::path::Path;
 
 #[derive(Debug, thiserror::Error)]
-pub enum RemovalError {
+pub(crate) enum RemovalError {
     #[error("{}", .0.full())]
     Files(#[from] FileError),
     #[error("{}, and Docker cannot either: {}", .0.full(), .1)]
@@ -13,7 +13,7 @@ pub enum RemovalError {
 }
 
 /// A daemon that is not root needs the engine for the directories of other users.
-pub async fn remove(dir: &Path, engine: Option<&dyn Engine>) -> Result<(), RemovalError> {
+pub(crate) async fn remove(dir: &Path, engine: Option<&dyn Engine>) -> Result<(), RemovalError> {
     match (remove_own(dir).await, engine) {
         (Err(denied), Some(engine)) if denied.is_denied() => {
             engine.erase_subdirectories(dir).await.map_err(|error| RemovalError::Engine(denied, error))?;

@@ -39,7 +39,7 @@ impl Watched {
 }
 
 /// Publishes while the local replica is `current`.
-pub async fn answer_forever(
+pub(crate) async fn answer_forever(
     node: String,
     view: View,
     current: watch::Receiver<bool>,

@@ -21,7 +21,7 @@ const AT_ONCE: usize = 8;
 
 /// Reads the counters, and remembers the last ones.
 #[derive(Default)]
-pub struct Meter {
+pub(crate) struct Meter {
     last: Mutex<Option<(Sample, Option<Measured>)>>,
 }
 
@@ -35,7 +35,7 @@ struct Sample {
 }
 
 impl Meter {
-    pub async fn measure(&self, engine: &dyn Engine, owner: &Owner) -> Result<Measured, EngineError> {
+    pub(crate) async fn measure(&self, engine: &dyn Engine, owner: &Owner) -> Result<Measured, EngineError> {
         let mut last = self.last.lock().await;
         let before = match last.take().filter(|(sample, _)| sample.taken.elapsed() < LATELY) {
             Some((sample, Some(measured))) if sample.taken.elapsed() < FRESH => {

@@ -17,7 +17,7 @@ mod state;
 pub mod tokens;
 mod verbs;
 
-pub use http::auth::{self, Authenticate, Tokens, User, require_token};
+pub use http::auth::{Authenticate, Tokens, User};
 pub use http::serve::{self, serve};
 pub use http::version;
 pub use leader::autoscale;

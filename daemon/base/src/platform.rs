@@ -75,7 +75,7 @@ mod windows {
         char::from_u32(u32::from(*SUBSTITUTES.start()) + u32::from(byte)).unwrap_or_default()
     }
 
-    pub fn encode(path: &[u8]) -> String {
+    pub(super) fn encode(path: &[u8]) -> String {
         path.split(|byte| *byte == b'/').map(encode_name).collect::<Vec<_>>().join("/")
     }
 
@@ -111,7 +111,7 @@ mod windows {
             || port.is_some_and(|port| port.chars().count() == 1 && "0123456789¹²³".contains(port))
     }
 
-    pub fn decode(path: &[u8]) -> Vec<u8> {
+    pub(super) fn decode(path: &[u8]) -> Vec<u8> {
         let mut bytes = Vec::new();
         for chunk in path.utf8_chunks() {
             for c in chunk.valid().chars() {

@@ -15,7 +15,7 @@ const TOGETHER_BYTES: usize = 16 << 10;
     "the other node speaks version {0} of the protocol, this one reads {formats}: update the older one",
     formats = Formats::current()
 )]
-pub struct OtherVersion(pub u8);
+pub(crate) struct OtherVersion(pub u8);
 
 fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why.into())

@@ -38,7 +38,7 @@ impl RequestError {
     }
 
     /// The resource version is too old to continue from: list again.
-    pub fn is_expired(&self) -> bool {
+    pub(crate) fn is_expired(&self) -> bool {
         matches!(self, Self::Refused(status) if status.code == 410)
     }
 }

@@ -41,7 +41,7 @@ pub(crate) async fn read(connection: &Connection) -> Result<(AllowedMounts, Opti
     Ok((allowed, metadata.resource_version))
 }
 
-pub async fn run(place: &Place, args: AllowMountArgs) -> Result<()> {
+pub(crate) async fn run(place: &Place, args: AllowMountArgs) -> Result<()> {
     let connection = Connection::open(place).await?;
     let (mut allowed, revision) = read(&connection).await?;
     for mount in &args.mounts {

@@ -32,7 +32,7 @@ Examples:
 
 The browser is $BROWSER, or the desktop's default.";
 
-pub async fn run(place: &Place, args: DashboardArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: DashboardArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     // A stopped daemon or an expired token is better reported here than in the browser.
     connection.get("/api", JSON).await?;

@@ -97,7 +97,7 @@ impl Doomed {
     }
 }
 
-pub async fn run(place: &Place, args: DeleteArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: DeleteArgs) -> anyhow::Result<()> {
     let manifests = args.manifests.read()?;
     let connection = Connection::open(place).await?;
     let catalogue = Catalogue::read(&connection).await?;

@@ -8,26 +8,26 @@ use serde::de::DeserializeOwned;
 
 /// One resource in one version of its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ResourceType {
+pub(crate) struct ResourceType {
     /// Empty for the core group.
     pub group: String,
     pub version: String,
     pub kind: String,
     pub plural: String,
     pub singular: String,
-    pub short_names: Vec<String>,
+    pub(crate) short_names: Vec<String>,
     pub categories: Vec<String>,
     pub namespaced: bool,
 }
 
 impl ResourceType {
     /// `deployments.apps`, as in messages about collections.
-    pub fn full_plural(&self) -> String {
+    pub(crate) fn full_plural(&self) -> String {
         self.with_group(&self.plural)
     }
 
     /// `deployment.apps`, as in `deployment.apps/web`.
-    pub fn full_singular(&self) -> String {
+    pub(crate) fn full_singular(&self) -> String {
         self.with_group(&self.singular)
     }
 
@@ -35,12 +35,12 @@ impl ResourceType {
         if self.group.is_empty() { name.to_owned() } else { format!("{name}.{}", self.group) }
     }
 
-    pub fn api_version(&self) -> String {
+    pub(crate) fn api_version(&self) -> String {
         if self.group.is_empty() { self.version.clone() } else { format!("{}/{}", self.group, self.version) }
     }
 
     /// The collection's path; `namespace: None` means all namespaces, and is right for cluster-scoped ones.
-    pub fn collection_path(&self, namespace: Option<&str>) -> String {
+    pub(crate) fn collection_path(&self, namespace: Option<&str>) -> String {
         let root = if self.group.is_empty() { "/api" } else { "/apis" };
         let namespace = match namespace {
             Some(namespace) if self.namespaced => format!("/namespaces/{namespace}"),
@@ -49,7 +49,7 @@ impl ResourceType {
         format!("{root}/{}{namespace}/{}", self.api_version(), self.plural)
     }
 
-    pub fn object_path(&self, namespace: Option<&str>, name: &str) -> String {
+    pub(crate) fn object_path(&self, namespace: Option<&str>, name: &str) -> String {
         format!("{}/{name}", self.collection_path(namespace))
     }
 
@@ -63,10 +63,10 @@ impl ResourceType {
 
 /// All that the API serves, the core group first.
 #[derive(Debug)]
-pub struct Catalogue(Vec<ResourceType>);
+pub(crate) struct Catalogue(Vec<ResourceType>);
 
 impl Catalogue {
-    pub async fn read(connection: &Connection) -> Result<Self, RequestError> {
+    pub(crate) async fn read(connection: &Connection) -> Result<Self, RequestError> {
         let groups: APIGroupList = read(connection, "/apis").await?;
         let mut versions = vec![(String::new(), "v1".to_owned())];
         for group in groups.groups {
@@ -89,7 +89,7 @@ impl Catalogue {
 
     /// The resource that somebody calls `name`: plural, singular, kind or short name, with `.group` or
     /// `.version.group` behind it where that is needed.
-    pub fn find(&self, name: &str) -> anyhow::Result<&ResourceType> {
+    pub(crate) fn find(&self, name: &str) -> anyhow::Result<&ResourceType> {
         let lower = name.to_ascii_lowercase();
         let (first, rest) = lower.split_once('.').unwrap_or((&lower, ""));
         self.0
@@ -103,7 +103,7 @@ impl Catalogue {
     }
 
     /// All resources of a category such as `all`; empty when there is none of that name.
-    pub fn category(&self, name: &str) -> Vec<&ResourceType> {
+    pub(crate) fn category(&self, name: &str) -> Vec<&ResourceType> {
         let mut found: Vec<&ResourceType> = Vec::new();
         for resource in &self.0 {
             let other_version =
@@ -116,13 +116,13 @@ impl Catalogue {
     }
 
     /// Every resource, in its preferred version.
-    pub fn all(&self) -> impl Iterator<Item = &ResourceType> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &ResourceType> {
         let mut seen = std::collections::HashSet::new();
         self.0.iter().filter(move |resource| seen.insert((&resource.group, &resource.plural)))
     }
 
     /// The resource of a manifest's `apiVersion` and `kind`.
-    pub fn of_manifest(&self, api_version: &str, kind: &str) -> Option<&ResourceType> {
+    pub(crate) fn of_manifest(&self, api_version: &str, kind: &str) -> Option<&ResourceType> {
         self.0.iter().find(|resource| resource.kind == kind && resource.api_version() == api_version)
     }
 }
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    pub fn catalogue() -> Catalogue {
+    pub(crate) fn catalogue() -> Catalogue {
         let core = json!({"groupVersion": "v1", "resources": [
             {"name": "pods", "singularName": "pod", "namespaced": true, "kind": "Pod", "verbs": [],
              "shortNames": ["po"], "categories": ["all"]},

@@ -30,7 +30,7 @@ Examples:
 
 To come back, the node needs a new key: gaggle up --data-dir NEW-DIRECTORY, or the old one moved away.";
 
-pub async fn run(place: &Place, args: EvictArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: EvictArgs) -> anyhow::Result<()> {
     if !args.yes && !confirmed(&args.node)? {
         writeln!(std::io::stdout(), "{} stays", args.node)?;
         return Err(AlreadyReported.into());

@@ -7,7 +7,7 @@ use anyhow::{Context, bail};
 use gaggle_client_base::connection::Connection;
 use gaggle_client_base::failure::{Killed, Terminated};
 use gaggle_client_base::platform::{self, RawMode};
-pub use gaggle_client_base::terminal::{PROTOCOL, talk};
+pub(crate) use gaggle_client_base::terminal::{PROTOCOL, talk};
 use serde_json::Value;
 use std::io::IsTerminal;
 
@@ -42,7 +42,7 @@ Examples:
   gaggle exec -it deploy/web -- sh
   tar c results | gaggle exec -i web-7d4b9 -c main -- tar x -C /tmp";
 
-pub async fn run(place: &Place, args: ExecArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: ExecArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     let namespace = args.namespace.resolve(&connection)?;
     let pod = choose_pod(&connection, &namespace, &args.what).await?;
@@ -89,7 +89,7 @@ pub async fn run(place: &Place, args: ExecArgs) -> anyhow::Result<()> {
 }
 
 /// What the end means for us.
-pub fn conclude(status: &Value) -> anyhow::Result<()> {
+pub(crate) fn conclude(status: &Value) -> anyhow::Result<()> {
     if status["status"] == "Success" {
         return Ok(());
     }

@@ -13,7 +13,7 @@ use std::io::Write;
 use std::ops::ControlFlow;
 
 /// Asks the server for rows and columns instead of objects.
-pub const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
+pub(crate) const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
 
 /// Show objects
 ///
@@ -60,7 +60,7 @@ Examples:
   gaggle get jobs -w                   watch for changes
   gaggle get all                       what runs in this namespace";
 
-pub async fn run(place: &Place, args: GetArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: GetArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     let catalogue = Catalogue::read(&connection).await?;
     let targets = parse_targets(&catalogue, &args.what)?;

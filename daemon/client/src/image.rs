@@ -76,7 +76,7 @@ An administrator can run `sudo gaggle image load FILE -n NAMESPACE`. Python and 
 const PIECE_BYTES: usize = 256 << 10;
 const REDRAW: Duration = Duration::from_millis(200);
 
-pub async fn run(place: &Place, args: ImageArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: ImageArgs) -> anyhow::Result<()> {
     let client = Client::open(place, args.namespace).await?;
     match args.command {
         ImageCommand::Load { file } => load(&client, file).await,

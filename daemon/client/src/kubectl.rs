@@ -13,7 +13,7 @@ const VERBS: &str = "annotate api-resources api-versions attach auth autoscale c
                      rollout set taint uncordon";
 
 /// What to type instead, if the command line failed to parse because it has one of kubectl's verbs.
-pub fn advice(error: &clap::Error) -> Option<anyhow::Error> {
+pub(crate) fn advice(error: &clap::Error) -> Option<anyhow::Error> {
     let unknown =
         error.get(ContextKind::InvalidSubcommand).filter(|_| error.kind() == ErrorKind::InvalidSubcommand)?;
     let mut given = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());

@@ -19,7 +19,7 @@ const WRITTEN: [(&str, &str); 10] = [
 ];
 
 /// The values of all arguments that are a `PathBuf` or have a path as their `value_hint`.
-pub fn of(command: &clap::Command, matches: &ArgMatches) -> Vec<(PathBuf, Need)> {
+pub(crate) fn of(command: &clap::Command, matches: &ArgMatches) -> Vec<(PathBuf, Need)> {
     if let Some((name, matches)) = matches.subcommand() {
         return command.find_subcommand(name).map(|command| of(command, matches)).unwrap_or_default();
     }

@@ -73,7 +73,7 @@ Examples:
 /// With several pods, a longer line is printed in pieces.
 const LINE_BYTES: usize = 1 << 20;
 
-pub async fn run(place: &Place, args: LogsArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: LogsArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     let namespace = args.namespace.resolve(&connection)?;
     args.container.as_deref().map(check_name).transpose()?;
@@ -130,7 +130,7 @@ fn query(args: &LogsArgs, container: Option<String>) -> Query {
 }
 
 /// Prints a log as it comes. With a prefix, even an empty one, it prints whole lines, so that logs can be mixed.
-pub async fn print(connection: &Connection, path: &str, prefix: Option<&str>) -> anyhow::Result<()> {
+pub(crate) async fn print(connection: &Connection, path: &str, prefix: Option<&str>) -> anyhow::Result<()> {
     let mut pieces = connection.stream(Method::GET, path, "*/*").await?;
     let (mut out, mut line) = (std::io::stdout(), Vec::new());
     let print_line = |line: &mut Vec<u8>| {
@@ -156,7 +156,11 @@ pub async fn print(connection: &Connection, path: &str, prefix: Option<&str>) ->
 }
 
 /// The pod that is meant, or the most telling one of what is meant.
-pub async fn choose_pod(connection: &Connection, namespace: &str, what: &str) -> anyhow::Result<Value> {
+pub(crate) async fn choose_pod(
+    connection: &Connection,
+    namespace: &str,
+    what: &str,
+) -> anyhow::Result<Value> {
     let pods = pods_of(connection, namespace, what).await?;
     let found = pods.len();
     let pod = pods.into_iter().min_by_key(telling).unwrap_or_default();
@@ -211,7 +215,7 @@ fn no_pods_of(resource: &ResourceType, name: &str) -> Usage {
 }
 
 /// The label selector by which a controller knows its pods, in the text form of the API.
-pub fn selector_of(owner: &Value) -> Option<String> {
+pub(crate) fn selector_of(owner: &Value) -> Option<String> {
     let selector = owner["spec"]["selector"].as_object()?;
     let pairs = |labels: &serde_json::Map<String, Value>| {
         labels
@@ -240,7 +244,7 @@ pub fn selector_of(owner: &Value) -> Option<String> {
 }
 
 /// The container that a pod itself names as its default; with none, the API decides.
-pub fn default_container(pod: &Value) -> Option<String> {
+pub(crate) fn default_container(pod: &Value) -> Option<String> {
     let named = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"].as_str()?;
     let containers = pod["spec"]["containers"].as_array()?;
     containers.iter().any(|container| container["name"] == named).then(|| named.to_owned())

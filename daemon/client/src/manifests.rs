@@ -14,13 +14,13 @@ use gaggle_model::typing::Typing;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
-pub use gaggle_client_base::file::{read_file, source_name};
+pub(crate) use gaggle_client_base::file::{read_file, source_name};
 /// Deeper directories are a loop of links.
 const MAX_DIRECTORY_DEPTH: usize = 32;
 
 /// Where manifests come from.
 #[derive(clap::Args, Clone, Debug, Default)]
-pub struct ManifestArgs {
+pub(crate) struct ManifestArgs {
     /// A file or directory of manifests, or - for standard input (may be repeated)
     #[arg(id = "files", short = 'f', long = "filename", value_name = "FILE|DIR|-")]
     files: Vec<PathBuf>,
@@ -30,16 +30,16 @@ pub struct ManifestArgs {
 }
 
 impl ManifestArgs {
-    pub fn of(file: PathBuf) -> Self {
+    pub(crate) fn of(file: PathBuf) -> Self {
         Self { files: vec![file], ..Self::default() }
     }
 
-    pub fn is_given(&self) -> bool {
+    pub(crate) fn is_given(&self) -> bool {
         !self.files.is_empty()
     }
 
     /// All objects of all sources, in order.
-    pub fn read(&self) -> anyhow::Result<Vec<Manifest>> {
+    pub(crate) fn read(&self) -> anyhow::Result<Vec<Manifest>> {
         let mut manifests = Vec::new();
         for file in &self.files {
             if file.to_str().is_some_and(|name| name.starts_with("http://") || name.starts_with("https://")) {
@@ -86,7 +86,7 @@ impl ManifestArgs {
 }
 
 /// The documents of a file that are not empty, each with its name for messages.
-pub fn documents(bytes: &[u8], source: &str) -> anyhow::Result<Vec<(String, Value, Words)>> {
+pub(crate) fn documents(bytes: &[u8], source: &str) -> anyhow::Result<Vec<(String, Value, Words)>> {
     let text = document::decode(bytes).map_err(|why| anyhow!("{source}: {why}"))?;
     let documents = document::read_all_with_words(&text).map_err(|error| anyhow!("{source}, {error}"))?;
     let filled = documents.into_iter().zip(1..).filter(|((document, _), _)| !document.value.is_null());
@@ -98,7 +98,7 @@ pub fn documents(bytes: &[u8], source: &str) -> anyhow::Result<Vec<(String, Valu
     named.collect()
 }
 
-pub fn warn_of_words(source: &str, warnings: &[String]) {
+pub(crate) fn warn_of_words(source: &str, warnings: &[String]) {
     if let Some((first, others)) = warnings.split_first() {
         let more =
             if others.is_empty() { String::new() } else { format!(" (and {} more like it)", others.len()) };
@@ -108,7 +108,7 @@ pub fn warn_of_words(source: &str, warnings: &[String]) {
 
 /// One object that somebody wrote down.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Manifest {
+pub(crate) struct Manifest {
     pub object: Value,
     /// File and document, for messages.
     pub source: String,
@@ -117,11 +117,11 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    pub fn api_version(&self) -> &str {
+    pub(crate) fn api_version(&self) -> &str {
         self.object["apiVersion"].as_str().unwrap_or_default()
     }
 
-    pub fn kind(&self) -> &str {
+    pub(crate) fn kind(&self) -> &str {
         self.object["kind"].as_str().unwrap_or_default()
     }
 
@@ -131,7 +131,7 @@ impl Manifest {
         warn_of_words(&self.source, &warnings);
     }
 
-    pub fn name(&self) -> anyhow::Result<&str> {
+    pub(crate) fn name(&self) -> anyhow::Result<&str> {
         let metadata = &self.object["metadata"];
         match metadata["name"].as_str() {
             Some(name) => {
@@ -147,14 +147,14 @@ impl Manifest {
     }
 
     /// The namespace to use in paths: the object's own, which `resolve` has filled in.
-    pub fn namespace(&self, resource: &ResourceType) -> Option<String> {
+    pub(crate) fn namespace(&self, resource: &ResourceType) -> Option<String> {
         let own = self.object["metadata"]["namespace"].as_str();
         own.filter(|_| resource.namespaced).map(str::to_owned)
     }
 }
 
 /// Finds each manifest's resource, and gives it the namespace that it leaves open.
-pub async fn resolve(
+pub(crate) async fn resolve(
     catalogue: &Catalogue,
     connection: &Connection,
     namespace: &NamespaceArgs,
@@ -197,7 +197,11 @@ async fn custom_model(connection: &Connection, resource: &ResourceType) -> anyho
     Ok(Model::of_defined(&structure::read(schema, "", &mut Default::default())))
 }
 
-pub fn settle_namespace(manifest: &mut Manifest, asked: Option<&str>, default: &str) -> anyhow::Result<()> {
+pub(crate) fn settle_namespace(
+    manifest: &mut Manifest,
+    asked: Option<&str>,
+    default: &str,
+) -> anyhow::Result<()> {
     let own = manifest.object["metadata"]["namespace"].as_str();
     let own = own.filter(|own| !own.is_empty()).map(str::to_owned);
     match (own, asked) {
@@ -214,7 +218,11 @@ pub fn settle_namespace(manifest: &mut Manifest, asked: Option<&str>, default: &
 }
 
 /// Adds the objects of all documents of a file.
-pub fn parse(bytes: impl AsRef<[u8]>, source: &str, manifests: &mut Vec<Manifest>) -> anyhow::Result<()> {
+pub(crate) fn parse(
+    bytes: impl AsRef<[u8]>,
+    source: &str,
+    manifests: &mut Vec<Manifest>,
+) -> anyhow::Result<()> {
     documents(bytes.as_ref(), source)?
         .into_iter()
         .try_for_each(|(name, object, words)| add(object, words, name, manifests))

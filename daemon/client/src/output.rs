@@ -7,7 +7,7 @@ use std::io::Write;
 use std::str::FromStr;
 
 #[derive(Clone, Debug)]
-pub enum OutputFormat {
+pub(crate) enum OutputFormat {
     Wide,
     Json,
     Yaml,
@@ -35,7 +35,7 @@ impl FromStr for OutputFormat {
 }
 
 /// Writes one of many objects that come one after the other.
-pub fn write_watched(
+pub(crate) fn write_watched(
     out: &mut impl Write,
     item: &Value,
     format: &OutputFormat,
@@ -55,7 +55,11 @@ pub fn write_watched(
 }
 
 /// Writes one object whole, the way `-o` asks for.
-pub fn write_object(out: &mut impl Write, object: &Value, format: &OutputFormat) -> anyhow::Result<()> {
+pub(crate) fn write_object(
+    out: &mut impl Write,
+    object: &Value,
+    format: &OutputFormat,
+) -> anyhow::Result<()> {
     match format {
         OutputFormat::Yaml => write!(out, "{}", yaml::to_string(&without_managers(object)))?,
         OutputFormat::JsonPath(template) => write!(out, "{}", template.fill(object))?,
@@ -83,7 +87,7 @@ fn without_managers(object: &Value) -> Value {
 }
 
 /// The items of a list, each with the kind and version that lists leave out.
-pub fn take_items(list: &mut Value) -> Vec<Value> {
+pub(crate) fn take_items(list: &mut Value) -> Vec<Value> {
     let kind =
         list["kind"].as_str().and_then(|kind| kind.strip_suffix("List")).unwrap_or_default().to_owned();
     let version = list["apiVersion"].clone();

@@ -22,7 +22,7 @@ pub struct PauseArgs {
 #[derive(clap::Args, Debug)]
 pub struct ResumeArgs {}
 
-pub async fn pause(place: &Place, args: PauseArgs) -> anyhow::Result<()> {
+pub(crate) async fn pause(place: &Place, args: PauseArgs) -> anyhow::Result<()> {
     let seconds = args.span.map(duration::whole_seconds);
     let node = set(place, true, seconds).await?;
     let span = seconds
@@ -34,7 +34,7 @@ pub async fn pause(place: &Place, args: PauseArgs) -> anyhow::Result<()> {
     )?)
 }
 
-pub async fn resume(place: &Place, _: ResumeArgs) -> anyhow::Result<()> {
+pub(crate) async fn resume(place: &Place, _: ResumeArgs) -> anyhow::Result<()> {
     Ok(writeln!(std::io::stdout(), "{} follows its --share policy again", set(place, false, None).await?)?)
 }
 

@@ -48,7 +48,7 @@ Examples:
 /// The protocol cannot close one direction. Once the client has stopped sending, the pod may be silent for this long.
 const HALF_CLOSED: Duration = Duration::from_secs(10);
 
-pub async fn run(place: &Place, args: PortForwardArgs) -> Result<()> {
+pub(crate) async fn run(place: &Place, args: PortForwardArgs) -> Result<()> {
     let connection = Connection::open(place).await?;
     let namespace = args.namespace.resolve(&connection)?;
     let pod = choose_pod(&connection, &namespace, &args.what).await?;

@@ -33,7 +33,7 @@ Examples:
 
 gaggle up --autonomy 5m does the same automatically after five minutes.";
 
-pub async fn run(place: &Place, args: RecoverArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: RecoverArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     let status = connection.get("/gaggle/v1/status", JSON).await?;
     let mut out = std::io::stdout();

@@ -135,7 +135,7 @@ impl RunArgs {
     }
 }
 
-pub async fn run(place: &Place, args: RunArgs) -> Result<()> {
+pub(crate) async fn run(place: &Place, args: RunArgs) -> Result<()> {
     check_name(&args.name)?;
     if args.command && args.words.is_empty() {
         return Err(Usage("--command needs a command after --".into()).into());

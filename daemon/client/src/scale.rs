@@ -27,7 +27,7 @@ pub struct ScaleArgs {
     namespace: NamespaceArgs,
 }
 
-pub async fn run(place: &Place, args: ScaleArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: ScaleArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     let catalogue = Catalogue::read(&connection).await?;
     let targets = parse_targets(&catalogue, &args.what)?;

@@ -97,7 +97,7 @@ struct NodeStatus {
     problem: String,
 }
 
-pub async fn run(place: &Place, args: StatusArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: StatusArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     let mut answer = connection.get("/gaggle/v1/status", JSON).await?;
     if let (Some(fields), Some(health)) = (answer.as_object_mut(), fetch_health(&connection).await?) {

@@ -1,6 +1,6 @@
 //! Columns of text, aligned the way kubectl aligns them, and the server's `Table` answers in them.
 
-pub use gaggle_model::format::jsonpath::text;
+pub(crate) use gaggle_model::format::jsonpath::text;
 
 use serde_json::Value;
 use std::io::{self, Write};
@@ -12,13 +12,13 @@ const MIN_WIDTH: usize = 6;
 
 /// Rows of cells. Widths only grow, so that rows that arrive later (`--watch`) stay in their columns.
 #[derive(Debug, Default)]
-pub struct Columns {
+pub(crate) struct Columns {
     widths: Vec<usize>,
 }
 
 impl Columns {
     /// Prints the rows in columns wide enough for all of them.
-    pub fn print(&mut self, out: &mut impl Write, rows: &[Vec<String>]) -> io::Result<()> {
+    pub(crate) fn print(&mut self, out: &mut impl Write, rows: &[Vec<String>]) -> io::Result<()> {
         let rows: Vec<Vec<String>> =
             rows.iter().map(|row| row.iter().map(|cell| one_line(cell)).collect()).collect();
         for row in &rows {
@@ -53,7 +53,7 @@ fn one_line(cell: &str) -> String {
 
 /// What to show of the server's tables.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct TableStyle {
+pub(crate) struct TableStyle {
     pub detail: Detail,
     pub namespaces: Namespaces,
     pub labels: Labels,
@@ -61,7 +61,7 @@ pub struct TableStyle {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Detail {
+pub(crate) enum Detail {
     #[default]
     Narrow,
     /// `-o wide`: the columns of lower priority too.
@@ -69,21 +69,21 @@ pub enum Detail {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Namespaces {
+pub(crate) enum Namespaces {
     #[default]
     Hide,
     Show,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Labels {
+pub(crate) enum Labels {
     #[default]
     Hide,
     Show,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Headers {
+pub(crate) enum Headers {
     #[default]
     Show,
     Hide,
@@ -91,7 +91,7 @@ pub enum Headers {
 
 /// A table of one resource type that may go on for as long as a watch does.
 #[derive(Debug, Default)]
-pub struct TablePrinter {
+pub(crate) struct TablePrinter {
     style: TableStyle,
     /// Put before each name where tables of several types stand together: `pod/`.
     prefix: String,
@@ -107,12 +107,12 @@ struct Column {
 }
 
 impl TablePrinter {
-    pub fn new(style: TableStyle, prefix: String) -> Self {
+    pub(crate) fn new(style: TableStyle, prefix: String) -> Self {
         Self { style, prefix, ..Self::default() }
     }
 
     /// Prints a `meta.k8s.io/v1` `Table`; the headers before the first row only.
-    pub fn print(&mut self, out: &mut impl Write, table: &Value) -> io::Result<()> {
+    pub(crate) fn print(&mut self, out: &mut impl Write, table: &Value) -> io::Result<()> {
         let none = Vec::new();
         let definitions = table["columnDefinitions"].as_array().unwrap_or(&none);
         let mut lines = Vec::new();
@@ -168,7 +168,7 @@ fn choose(definitions: &[Value], detail: Detail) -> Vec<Column> {
 }
 
 /// `a=b,c=d`, or `<none>`.
-pub fn labels_text(labels: &Value) -> String {
+pub(crate) fn labels_text(labels: &Value) -> String {
     let pairs: Vec<String> = labels
         .as_object()
         .into_iter()

@@ -3,19 +3,19 @@
 use super::discovery::{Catalogue, ResourceType};
 use gaggle_client_base::failure::Usage;
 
-pub use gaggle_client_base::flags::NamespaceArgs;
-pub use gaggle_client_base::query::{Query, check_name};
+pub(crate) use gaggle_client_base::flags::NamespaceArgs;
+pub(crate) use gaggle_client_base::query::{Query, check_name};
 
 /// One kind of objects, and which of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Target {
+pub(crate) struct Target {
     pub resource: ResourceType,
     /// Empty: all of them, or those that a selector matches.
     pub names: Vec<String>,
 }
 
 /// Reads `TYPE[,TYPE] [NAME...]` and `TYPE/NAME ...`, as kubectl does.
-pub fn parse_targets(catalogue: &Catalogue, words: &[String]) -> anyhow::Result<Vec<Target>> {
+pub(crate) fn parse_targets(catalogue: &Catalogue, words: &[String]) -> anyhow::Result<Vec<Target>> {
     let Some(first) = words.first() else {
         return Err(Usage(
             "no resource given: use TYPE, TYPE NAME or TYPE/NAME (pods, node pc1, job/hello)".into(),
@@ -56,7 +56,10 @@ fn slash_target(catalogue: &Catalogue, word: &str) -> anyhow::Result<Target> {
 }
 
 /// One named object, for commands about exactly one.
-pub fn parse_single(catalogue: &Catalogue, words: &[String]) -> anyhow::Result<(ResourceType, String)> {
+pub(crate) fn parse_single(
+    catalogue: &Catalogue,
+    words: &[String],
+) -> anyhow::Result<(ResourceType, String)> {
     let mut targets = parse_targets(catalogue, words)?;
     match (targets.pop(), targets.is_empty()) {
         (Some(Target { resource, mut names }), true) if names.len() == 1 => Ok((resource, names.remove(0))),

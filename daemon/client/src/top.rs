@@ -45,7 +45,7 @@ enum SortBy {
 /// Millicores and bytes; `None` for a node that does not answer.
 type Row = (Option<[i128; 2]>, Vec<String>);
 
-pub async fn run(place: &Place, args: TopArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: TopArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     let query = Query::default().with_some("labelSelector", args.selector.as_ref());
     let list = async |path: &str| anyhow::Ok(take_items(&mut connection.get(&query.on(path), JSON).await?));

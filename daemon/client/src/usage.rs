@@ -60,7 +60,7 @@ fn is_forbidden(error: &anyhow::Error) -> bool {
     error.downcast_ref::<RequestError>().is_some_and(|error| error.reason() == "Forbidden")
 }
 
-pub async fn run(place: &Place, args: UsageArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: UsageArgs) -> anyhow::Result<()> {
     let since = Timestamp::now().checked_sub(args.since).unwrap_or_default().max(Timestamp::UNIX_EPOCH);
     let query = Query::default().with("since", since.to_string());
     let connection = Connection::open(place).await?;

@@ -12,7 +12,7 @@ pub struct VersionArgs {
     client: bool,
 }
 
-pub async fn run(place: &Place, args: VersionArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: VersionArgs) -> anyhow::Result<()> {
     let mut out = std::io::stdout();
     writeln!(out, "gaggle {}", env!("CARGO_PKG_VERSION"))?;
     if args.client {

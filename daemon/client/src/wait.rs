@@ -127,7 +127,7 @@ struct Awaited {
     name: String,
 }
 
-pub async fn run(place: &Place, args: WaitArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: WaitArgs) -> anyhow::Result<()> {
     let deadline = Instant::now() + args.timeout;
     let connection = Connection::open(place).await?;
     let catalogue = Catalogue::read(&connection).await?;

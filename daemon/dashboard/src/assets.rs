@@ -46,7 +46,7 @@ const FILES: &[(&str, &str)] = embed![
     "workflow/timeline.js",
 ];
 
-pub fn answer(request: &Request) -> Option<Response> {
+pub(crate) fn answer(request: &Request) -> Option<Response> {
     let name = match request.uri().path() {
         _ if !matches!(*request.method(), Method::GET | Method::HEAD) => return None,
         "/" => "index.html",

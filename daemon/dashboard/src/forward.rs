@@ -31,7 +31,7 @@ const PASSED_HEADERS: [HeaderName; 6] = [
 ];
 
 /// A request for the API, without credentials.
-pub struct Call {
+pub(crate) struct Call {
     /// What the page signed in with; empty if it sent nothing.
     pub token: String,
     pub request: Request,
@@ -40,12 +40,12 @@ pub struct Call {
 }
 
 impl Call {
-    pub fn is_meant(request: &Request) -> bool {
+    pub(crate) fn is_meant(request: &Request) -> bool {
         let path = request.uri().path();
         path.starts_with(API_PREFIX) || (path == DOWNLOAD && request.method() == Method::POST)
     }
 
-    pub async fn of(request: Request) -> Result<Self, &'static str> {
+    pub(crate) async fn of(request: Request) -> Result<Self, &'static str> {
         let (mut parts, body) = request.into_parts();
         let sent = std::mem::take(&mut parts.headers);
         parts.headers.insert(header::USER_AGENT, HeaderValue::from_static("gaggle-dashboard"));
@@ -75,7 +75,7 @@ impl Call {
     }
 
     /// The answer may hold users' files, so a browser must never run it as a page of this origin.
-    pub async fn send(self, api: Router) -> Response {
+    pub(crate) async fn send(self, api: Router) -> Response {
         let Ok(mut response) = api.oneshot(self.request).await;
         let attachment = self.attachment.filter(|_| response.status().is_success());
         let headers = response.headers_mut();
@@ -106,7 +106,7 @@ fn protocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     offered.flat_map(|list| list.split(',')).map(str::trim)
 }
 
-pub fn token(headers: &HeaderMap) -> &str {
+pub(crate) fn token(headers: &HeaderMap) -> &str {
     let bearer =
         headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
     bearer

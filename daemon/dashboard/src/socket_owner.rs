@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 /// The user whose socket at `client` is connected to `server`, which is an IPv4 address.
-pub fn uid(client: SocketAddr, server: SocketAddr) -> Option<u32> {
+pub(crate) fn uid(client: SocketAddr, server: SocketAddr) -> Option<u32> {
     let mapped = format!("{:016X}{:08X}", 0, u32::from_ne_bytes([0, 0, 0xff, 0xff]));
     [("/proc/net/tcp", ""), ("/proc/net/tcp6", mapped.as_str())].into_iter().find_map(|(file, prefix)| {
         let (client, server) = (column(prefix, client)?, column(prefix, server)?);

@@ -96,7 +96,7 @@ struct Volume {
 
 impl<'a> Cluster<'a> {
     /// Starts the daemons on nodes that are on, and waits until they form one cluster.
-    pub fn start(bench: &'a Bench, setup: Setup) -> Result<(Self, ClusterStatus)> {
+    pub(crate) fn start(bench: &'a Bench, setup: Setup) -> Result<(Self, ClusterStatus)> {
         write_secret(&bench.layout().dir.join(SETUP_FILE), &serde_json::to_string(&setup)?)?;
         bench.each(|node| setup.start_daemon(bench, node))?;
         let access =
@@ -107,40 +107,40 @@ impl<'a> Cluster<'a> {
         Ok((cluster, status))
     }
 
-    pub fn attach(bench: &'a Bench) -> Result<Self> {
+    pub(crate) fn attach(bench: &'a Bench) -> Result<Self> {
         let file = bench.layout().dir.join(SETUP_FILE);
         let setup =
             if file.exists() { serde_json::from_slice(&std::fs::read(file)?)? } else { Setup::default() };
         Ok(Self { bench, setup, access: Access::to(bench)? })
     }
 
-    pub fn start_daemon(&self, node: &Desktop) -> Result<()> {
+    pub(crate) fn start_daemon(&self, node: &Desktop) -> Result<()> {
         self.setup.start_daemon(self.bench, node)
     }
 
     /// The numbers of all nodes.
-    pub fn nodes(&self) -> Vec<usize> {
+    pub(crate) fn nodes(&self) -> Vec<usize> {
         (1..=self.bench.desktops().len()).collect()
     }
 
-    pub fn hosts(&self) -> usize {
+    pub(crate) fn hosts(&self) -> usize {
         self.bench.desktops().len() - self.setup.guests
     }
 
     /// The first node that sees quorum, and what it sees.
-    pub fn with_quorum(&self) -> Result<(usize, ClusterStatus)> {
+    pub(crate) fn with_quorum(&self) -> Result<(usize, ClusterStatus)> {
         let awake = self.bench.desktops().iter().filter(|node| !node.is_suspended()).map(Desktop::index);
         let mut views = awake.filter_map(|node| Some((node, self.access.status(node).ok()?)));
         views.find(|(_, status)| status.quorum && status.leader.is_some()).context("no node sees quorum")
     }
 
-    pub fn leader(&self) -> Result<usize> {
+    pub(crate) fn leader(&self) -> Result<usize> {
         let (_, status) = self.with_quorum()?;
         Ok(self.bench.named(&status.leader.unwrap_or_default())?.index())
     }
 
     /// A gaggle command on a node, in the namespace of the built-in workloads.
-    pub fn gaggle(&self, node: usize, verb: &[&str]) -> Result<Command> {
+    pub(crate) fn gaggle(&self, node: usize, verb: &[&str]) -> Result<Command> {
         let node = self.bench.desktop(node);
         let mut command = node.command(&[&self.bench.layout().binary])?;
         command.args(verb).args(["--namespace", fixture::NAMESPACE]).env("GAGGLE_DATA_DIR", node.data_dir());
@@ -148,18 +148,18 @@ impl<'a> Cluster<'a> {
     }
 
     /// Succeeds if all nodes are ready, and agree on the leader and a full voter set.
-    pub fn check_nodes(&self) -> Result<ClusterStatus> {
+    pub(crate) fn check_nodes(&self) -> Result<ClusterStatus> {
         agree(&self.nodes(), self.hosts(), |node| self.access.status(node))
     }
 
     /// Lists objects on a node that has quorum.
-    pub fn list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>> {
+    pub(crate) fn list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>> {
         self.access.list_on(self.with_quorum()?.0, path)
     }
 
     /// Succeeds if the nodes are healthy, all replicas are ready, and every file has its second copy. Returns the replicas'
     /// containers.
-    pub fn check_health(&self) -> Result<Started> {
+    pub(crate) fn check_health(&self) -> Result<Started> {
         let leader = self.bench.named(&self.check_nodes()?.leader.unwrap_or_default())?.index();
         let access = &self.access;
         let replicas = Replicas {

@@ -16,4 +16,4 @@ mod pods;
 mod replicas;
 pub mod seed;
 pub mod testing;
-pub mod usage;
+mod usage;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum PodState {
+pub(crate) enum PodState {
     Pending,
     /// Running, but not ready.
     Unready,
@@ -18,16 +18,16 @@ pub enum PodState {
 }
 
 impl PodState {
-    pub fn name(self) -> String {
+    pub(crate) fn name(self) -> String {
         format!("{self:?}").to_lowercase()
     }
 
-    pub fn has_ended(self) -> bool {
+    pub(crate) fn has_ended(self) -> bool {
         matches!(self, Self::Succeeded | Self::Failed | Self::Deleted)
     }
 }
 
-pub trait PodExt {
+pub(crate) trait PodExt {
     /// `NAMESPACE/NAME`.
     fn full_name(&self) -> String;
     /// The statuses of its init containers and containers.
@@ -108,13 +108,13 @@ impl PodExt for Pod {
     }
 }
 
-pub fn full_name(metadata: &ObjectMeta) -> String {
+pub(crate) fn full_name(metadata: &ObjectMeta) -> String {
     let namespace = metadata.namespace.as_deref().unwrap_or_default();
     format!("{namespace}/{}", metadata.name.as_deref().unwrap_or_default())
 }
 
 /// The id in a status's `containerID`.
-pub fn docker_id(container_id: &str) -> Option<&str> {
+pub(crate) fn docker_id(container_id: &str) -> Option<&str> {
     let id = container_id.strip_prefix("docker://")?;
     (id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit())).then_some(id)
 }

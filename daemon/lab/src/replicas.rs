@@ -13,24 +13,24 @@ use std::collections::BTreeMap;
 const MAX_NAMED: usize = 5;
 
 /// Whether the node of this name runs the container with this id.
-pub type IsRunning<'a> = &'a dyn Fn(&str, &str) -> bool;
+pub(crate) type IsRunning<'a> = &'a dyn Fn(&str, &str) -> bool;
 
 #[derive(Default)]
-pub struct Replicas {
+pub(crate) struct Replicas {
     pub deployments: Vec<Deployment>,
-    pub replica_sets: Vec<ReplicaSet>,
-    pub stateful_sets: Vec<StatefulSet>,
-    pub daemon_sets: Vec<DaemonSet>,
+    pub(crate) replica_sets: Vec<ReplicaSet>,
+    pub(crate) stateful_sets: Vec<StatefulSet>,
+    pub(crate) daemon_sets: Vec<DaemonSet>,
     pub pods: Vec<Pod>,
 }
 
 /// The containers of the ready replicas, by pod.
 #[derive(Debug, Default)]
-pub struct Started(BTreeMap<String, Vec<String>>);
+pub(crate) struct Started(BTreeMap<String, Vec<String>>);
 
 impl Started {
     /// A pod that has other containers than it had `earlier`.
-    pub fn restarted_since(&self, earlier: &Self) -> Option<&str> {
+    pub(crate) fn restarted_since(&self, earlier: &Self) -> Option<&str> {
         let restarted = self.0.iter().find(|(pod, now)| earlier.0.get(*pod).is_some_and(|then| then != *now));
         restarted.map(|(pod, _)| pod.as_str())
     }
@@ -82,7 +82,7 @@ impl Replicas {
     }
 
     /// The error names the first controller that lacks pods, and the state of those.
-    pub fn check(&self, is_running: IsRunning) -> Result<Started> {
+    pub(crate) fn check(&self, is_running: IsRunning) -> Result<Started> {
         let mut started = Started::default();
         for Controller { kind, metadata, wanted, ready } in self.controllers() {
             let mut confirmed = 0;

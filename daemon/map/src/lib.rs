@@ -19,8 +19,6 @@
 //! | `plan` | Tasks and keys; what is up to date, what to submit and what to accept. Pure |
 //! | `event`, `spec` | What a run reports, and its description |
 
-#![warn(missing_docs, unreachable_pub)]
-
 mod cli;
 mod cluster;
 mod event;

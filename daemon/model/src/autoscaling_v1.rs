@@ -23,7 +23,7 @@ const BESIDE: [(&str, &str, &str); 4] = [
 ];
 
 /// The newer form of an older one.
-pub fn to_v2(mut scaler: Value) -> Value {
+pub(crate) fn to_v2(mut scaler: Value) -> Value {
     set(&mut scaler, "apiVersion", "autoscaling/v2");
     for (part, field, annotation) in BESIDE {
         let written = scaler.pointer_mut("/metadata/annotations").and_then(|all| remove(all, annotation));
@@ -88,7 +88,7 @@ fn source_to_v2(source: &mut Value) {
 }
 
 /// The older form of a newer one.
-pub fn to_v1(mut scaler: Value) -> Value {
+pub(crate) fn to_v1(mut scaler: Value) -> Value {
     set(&mut scaler, "apiVersion", "autoscaling/v1");
     // Whoever wrote these in the newer form meant nothing by it, and they must not be read back as if he had.
     if let Some(annotations) = scaler.pointer_mut("/metadata/annotations") {
@@ -121,7 +121,7 @@ pub fn to_v1(mut scaler: Value) -> Value {
 }
 
 /// What a new object starts with.
-pub fn begin(scaler: &mut Value) {
+pub(crate) fn begin(scaler: &mut Value) {
     // What was seen of it is not for its maker to say.
     if let Some(annotations) = scaler.pointer_mut("/metadata/annotations") {
         let of_status = BESIDE.iter().filter(|(part, ..)| *part == "status");
@@ -130,14 +130,14 @@ pub fn begin(scaler: &mut Value) {
     set(scaler, "status", json!({"currentReplicas": 0, "desiredReplicas": 0}));
 }
 
-pub fn default(scaler: &mut Value) {
+pub(crate) fn default(scaler: &mut Value) {
     let spec = child(scaler, "spec");
     if spec.get("minReplicas").is_none_or(Value::is_null) {
         set(spec, "minReplicas", 1);
     }
 }
 
-pub fn validate(scaler: &Value, problems: &mut Problems) {
+pub(crate) fn validate(scaler: &Value, problems: &mut Problems) {
     let percent = scaler.pointer("/spec").and_then(|spec| spec.get(CPU_TARGET));
     if percent.and_then(Value::as_i64).is_some_and(|percent| percent < 1) {
         let percent = percent.cloned().unwrap_or_default();

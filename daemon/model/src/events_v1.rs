@@ -26,14 +26,14 @@ const NOTE: usize = 1024;
 const CLUSTER: [&str; 2] = ["default", "kube-system"];
 
 /// An event of the core group in this form.
-pub fn to_events(mut event: Value) -> Value {
+pub(crate) fn to_events(mut event: Value) -> Value {
     set(&mut event, "apiVersion", "events.k8s.io/v1");
     rename(&mut event, NAMES);
     event
 }
 
 /// The form in which it is kept.
-pub fn to_core(mut event: Value) -> Value {
+pub(crate) fn to_core(mut event: Value) -> Value {
     set(&mut event, "apiVersion", "v1");
     rename(&mut event, NAMES.map(|(core, here)| (here, core)));
     // The core group's type has it always.
@@ -50,7 +50,7 @@ fn rename(event: &mut Value, names: [(&str, &str); 7]) {
     }
 }
 
-pub fn validate(event: &Value, problems: &mut Problems) {
+pub(crate) fn validate(event: &Value, problems: &mut Problems) {
     let (own, about) = (text(event, "/metadata/namespace"), event.pointer("/regarding/namespace"));
     let about = about.and_then(Value::as_str).unwrap_or_default();
     let is_new = is_set(event, "/eventTime");
@@ -86,7 +86,7 @@ fn short(field: &str, word: &str, most: usize, problems: &mut Problems) {
     }
 }
 
-pub fn validate_new(event: &Value, problems: &mut Problems) {
+pub(crate) fn validate_new(event: &Value, problems: &mut Problems) {
     series(event, problems);
     if !is_set(event, "/eventTime") {
         problems.required("eventTime", "");
@@ -104,7 +104,7 @@ pub fn validate_new(event: &Value, problems: &mut Problems) {
 }
 
 /// An event that goes on says so in its series; all else has happened.
-pub fn validate_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn validate_update(new: &Value, old: &Value, problems: &mut Problems) {
     if new.get("series") != old.get("series") {
         series(new, problems);
     }

@@ -16,7 +16,7 @@ pub fn label(name: &str) -> Result<(), String> {
 }
 
 /// RFC 1035 label: names of services, which become host names.
-pub fn label_1035(name: &str) -> Result<(), String> {
+pub(crate) fn label_1035(name: &str) -> Result<(), String> {
     length(name, LABEL_LENGTH)?;
     if is_label(name) && name.starts_with(|c: char| c.is_ascii_lowercase()) {
         return Ok(());
@@ -67,7 +67,7 @@ pub(crate) fn driver(name: &str) -> Result<(), String> {
 }
 
 /// Names that only have to fit a path: those of roles, such as `system:node`.
-pub fn path_segment(name: &str) -> Result<(), String> {
+pub(crate) fn path_segment(name: &str) -> Result<(), String> {
     length(name, SUBDOMAIN_LENGTH)?;
     match name {
         "." => return Err("may not be '.'".into()),
@@ -80,7 +80,7 @@ pub fn path_segment(name: &str) -> Result<(), String> {
     }
 }
 
-pub fn label_value(value: &str) -> Result<(), String> {
+pub(crate) fn label_value(value: &str) -> Result<(), String> {
     length(value, LABEL_LENGTH)?;
     if value.is_empty() || is_name_part(value) {
         return Ok(());
@@ -92,7 +92,7 @@ pub fn label_value(value: &str) -> Result<(), String> {
 }
 
 /// Keys of labels and annotations: `name` or `example.com/name`.
-pub fn qualified_name(key: &str) -> Result<(), String> {
+pub(crate) fn qualified_name(key: &str) -> Result<(), String> {
     let name = match key.split_once('/') {
         Some((prefix, name)) => {
             if prefix.is_empty() {

@@ -26,7 +26,7 @@ pub struct ApiError {
     pub reason: &'static str,
     pub message: String,
     details: Option<Box<Value>>,
-    pub retry_after_s: Option<u32>,
+    pub(crate) retry_after_s: Option<u32>,
 }
 
 impl ApiError {
@@ -100,7 +100,7 @@ impl ApiError {
         Self::new(406, "NotAcceptable", message)
     }
 
-    pub fn already_exists(kind: &Kind, name: &str) -> Self {
+    pub(crate) fn already_exists(kind: &Kind, name: &str) -> Self {
         let message = format!("{} \"{name}\" already exists", kind.qualified());
         Self::new(409, "AlreadyExists", message).about(kind, name)
     }

@@ -21,7 +21,7 @@ const LARGE_YAML: usize = 64 << 10;
 static ONE_LARGE_YAML: Mutex<()> = Mutex::new(());
 
 /// JSON text, and the paths that stand in it more than once (the last one counts, as in Go's decoder).
-pub fn from_json(text: &[u8]) -> Result<(Value, Vec<String>), String> {
+pub(crate) fn from_json(text: &[u8]) -> Result<(Value, Vec<String>), String> {
     document::read_json(text).map(with_paths)
 }
 

@@ -6,22 +6,22 @@
 use std::collections::BTreeMap;
 
 const LIMIT: usize = 300_000;
-pub const RULE: usize = 10;
-pub const RULE_WITH_SETS: usize = 100;
+pub(crate) const RULE: usize = 10;
+pub(crate) const RULE_WITH_SETS: usize = 100;
 /// It also holds a socket.
-pub const PUBLISHED_PORT: usize = 300;
+pub(crate) const PUBLISHED_PORT: usize = 300;
 /// Matching this many pods against a selector costs one element.
-pub const MATCHES_PER_ELEMENT: usize = 4;
-pub const EXCEEDED_REASON: &str = "TooManyRules";
+pub(crate) const MATCHES_PER_ELEMENT: usize = 4;
+pub(crate) const EXCEEDED_REASON: &str = "TooManyRules";
 
 #[derive(Debug)]
-pub struct Exceeded;
+pub(crate) struct Exceeded;
 
 #[derive(Default)]
-pub struct Budget(BTreeMap<String, usize>);
+pub(crate) struct Budget(BTreeMap<String, usize>);
 
 impl Budget {
-    pub fn spend(&mut self, namespace: &str, cost: usize) -> Result<(), Exceeded> {
+    pub(crate) fn spend(&mut self, namespace: &str, cost: usize) -> Result<(), Exceeded> {
         let spent = self.0.entry(namespace.to_owned()).or_default();
         *spent = Some(spent.saturating_add(cost)).filter(|total| *total <= LIMIT).ok_or(Exceeded)?;
         Ok(())

@@ -24,15 +24,15 @@ const ADDRESSES: u32 = 253;
 const RULES_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A request to bring the rules up to date.
-pub type Reload = oneshot::Sender<Result<(), String>>;
+pub(crate) type Reload = oneshot::Sender<Result<(), String>>;
 
-pub struct LocalPod {
+pub(crate) struct LocalPod {
     pub key: Key,
     pub address: Ipv4Addr,
     pub pod: Arc<Pod>,
 }
 
-pub fn container_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
+pub(crate) fn container_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
     let containers = pod.spec.iter().flat_map(|spec| {
         let init = spec.init_containers.iter().flatten();
         spec.containers.iter().chain(init.filter(|one| one.restart_policy.as_deref() == Some("Always")))
@@ -40,7 +40,7 @@ pub fn container_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
     containers.flat_map(|container| container.ports.iter().flatten())
 }
 
-pub fn named_port(pod: &Pod, name: &str, protocol: Option<&str>) -> Option<i32> {
+pub(crate) fn named_port(pod: &Pod, name: &str, protocol: Option<&str>) -> Option<i32> {
     let same = container_ports(pod).find(|port| {
         port.name.as_deref() == Some(name)
             && port.protocol.as_deref().unwrap_or("TCP") == protocol.unwrap_or("TCP")
@@ -48,18 +48,18 @@ pub fn named_port(pod: &Pod, name: &str, protocol: Option<&str>) -> Option<i32> 
     same.map(|port| port.container_port)
 }
 
-pub fn uses_host_network(pod: &Pod) -> bool {
+pub(crate) fn uses_host_network(pod: &Pod) -> bool {
     pod.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true))
 }
 
 /// The address of a pod in the pod network.
-pub fn pod_address(pod: &Pod) -> Option<Ipv4Addr> {
+pub(crate) fn pod_address(pod: &Pod) -> Option<Ipv4Addr> {
     let address = pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok()?;
     (subnet::is_pod_address(address) && !uses_host_network(pod)).then_some(address)
 }
 
 impl LocalPod {
-    pub fn host_ports(&self) -> impl Iterator<Item = Frontend> {
+    pub(crate) fn host_ports(&self) -> impl Iterator<Item = Frontend> {
         container_ports(&self.pod).filter_map(|port| {
             let host = port.host_ip.as_deref().filter(|text| !text.is_empty());
             Some(Frontend::to(
@@ -84,7 +84,7 @@ struct Leases {
     anchors: BTreeMap<Ipv4Addr, Anchor>,
 }
 
-pub struct Pods {
+pub(crate) struct Pods {
     pub confinement: Confinement,
     pub subnet: watch::Sender<Option<Ipv4Addr>>,
     /// Why new pods do not use the pod network.
@@ -101,7 +101,12 @@ pub struct Pods {
 }
 
 impl Pods {
-    pub fn new(view: View, links: Links, sync: mpsc::Sender<Reload>, confinement: Confinement) -> Self {
+    pub(crate) fn new(
+        view: View,
+        links: Links,
+        sync: mpsc::Sender<Reload>,
+        confinement: Confinement,
+    ) -> Self {
         Self {
             confinement,
             subnet: watch::Sender::new(None),
@@ -117,7 +122,7 @@ impl Pods {
     }
 
     /// A pod's attached address counts before the one in its status, which lags and needs quorum.
-    pub fn local(&self, store: &Store, node: &str, subnet: Ipv4Net) -> Vec<LocalPod> {
+    pub(crate) fn local(&self, store: &Store, node: &str, subnet: Ipv4Net) -> Vec<LocalPod> {
         let holders = lock(&self.leases).holders.clone();
         let attached: BTreeMap<_, _> = holders.iter().map(|(address, key)| (key, *address)).collect();
         let local = store.on_node(node).filter_map(|key| {
@@ -149,7 +154,7 @@ impl Pods {
     }
 
     /// Connects the running pods of this subnet that `routes` lacks. The rules must be loaded.
-    pub async fn reconnect(&self, subnet: Ipv4Net, routes: &Routes) -> io::Result<()> {
+    pub(crate) async fn reconnect(&self, subnet: Ipv4Net, routes: &Routes) -> io::Result<()> {
         let anchors = lock(&self.leases).anchors.clone();
         let mut result = Ok(());
         for (address, anchor) in anchors.into_iter().filter(|(address, _)| !routes.pods.contains(address)) {
@@ -165,7 +170,7 @@ impl Pods {
         result
     }
 
-    pub async fn connect(&self, address: Ipv4Addr, namespace: File) -> io::Result<()> {
+    pub(crate) async fn connect(&self, address: Ipv4Addr, namespace: File) -> io::Result<()> {
         let _one_at_a_time = self.attaching.lock().await;
         self.links.attach(address, namespace).await
     }

@@ -18,16 +18,16 @@ use tokio::task::{JoinHandle, JoinSet};
 
 /// Relayed connections per port; more are closed.
 const MAX_RELAYS: usize = 1024;
-pub const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+pub(crate) const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 type Targets = Arc<Mutex<Vec<SocketAddrV4>>>;
 
 /// A task that owns a listening socket.
-pub struct Listening(pub JoinHandle<()>);
+pub(crate) struct Listening(pub JoinHandle<()>);
 
 impl Listening {
     /// Returns when the port is free.
-    pub async fn close(mut self) {
+    pub(crate) async fn close(mut self) {
         self.0.abort();
         let _ = (&mut self.0).await;
     }
@@ -45,13 +45,13 @@ enum Held {
 }
 
 #[derive(Default)]
-pub struct Ports(BTreeMap<(Protocol, SocketAddrV4), Held>);
+pub(crate) struct Ports(BTreeMap<(Protocol, SocketAddrV4), Held>);
 
 impl Ports {
     /// Holds the ports of `frontends`, and removes those whose port is taken. Returns them with the reason.
     ///
     /// An external IP that is the address of another of the `nodes` is left to that node, which knows its taken ports.
-    pub async fn hold(
+    pub(crate) async fn hold(
         &mut self,
         frontends: &mut Vec<Frontend>,
         nodes: &BTreeSet<Ipv4Addr>,

@@ -23,7 +23,7 @@ use std::sync::Arc;
 const MAX_ALIASES: usize = 8;
 
 /// A pod on this node, which need not exist.
-pub struct Caller {
+pub(crate) struct Caller {
     pub view: View,
     pub pods: Arc<Pods>,
     pub subnet: Ipv4Net,

@@ -11,20 +11,20 @@ use std::fmt::Display;
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
-pub const TABLE: &str = "ip gaggle";
+pub(crate) const TABLE: &str = "ip gaggle";
 /// The bit of the conntrack mark on connections to a published port.
-pub const PUBLISHED: &str = "0x4000000";
+pub(crate) const PUBLISHED: &str = "0x4000000";
 /// All pods' interfaces and the tunnel.
 const OURS: &str = "\"gg-*\"";
-pub const TUNNEL: &str = "gg-tun";
+pub(crate) const TUNNEL: &str = "gg-tun";
 /// What the names of Docker's bridges begin with. The containers of the machine's owner are behind them.
-pub const DOCKER_BRIDGES: [&str; 2] = ["docker", "br-"];
+pub(crate) const DOCKER_BRIDGES: [&str; 2] = ["docker", "br-"];
 /// An NFS server takes such a packet for one from the node's root, and believes the user that it names.
 const FROM_ROOTS_PORT: &str = "meta l4proto { tcp, udp } th sport < 1024";
 const JUMP_SERVICES: &str = "jump services";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Ruleset {
+pub(crate) struct Ruleset {
     chains: BTreeMap<String, Vec<String>>,
     /// Clients with session affinity, one set per endpoint.
     sets: BTreeSet<String>,
@@ -37,7 +37,7 @@ fn set<T: Display>(elements: impl IntoIterator<Item = T>) -> Option<String> {
 }
 
 /// `cluster_ips`: addresses that refuse whatever no endpoint takes.
-pub fn render(
+pub(crate) fn render(
     subnet: Ipv4Net,
     frontends: &[Frontend],
     cluster_ips: &BTreeSet<Ipv4Addr>,
@@ -51,7 +51,7 @@ pub fn render(
 
 impl Ruleset {
     /// One transaction. With `previous`, which must be loaded, session affinity is kept.
-    pub fn script(&self, previous: Option<&Self>) -> String {
+    pub(crate) fn script(&self, previous: Option<&Self>) -> String {
         let mut lines = vec![format!("add table {TABLE}")];
         match previous {
             None => lines.push(format!("delete table {TABLE}")),
@@ -74,7 +74,7 @@ impl Ruleset {
     }
 
     /// Lets these interfaces, by index, forward only for pods and published ports.
-    pub fn forbid_transit(&mut self, interfaces: impl Iterator<Item = u32>) {
+    pub(crate) fn forbid_transit(&mut self, interfaces: impl Iterator<Item = u32>) {
         // Frames between the ports of a bridge pass this hook too, with the bridge as both interfaces.
         let rule =
             |index| format!("iif {index} oif != {index} oifname != {OURS} ct mark & {PUBLISHED} == 0 drop");
@@ -86,20 +86,20 @@ impl Ruleset {
     }
 
     /// Keeps the desktop's other users from the [checked source](subnet::checked_source), which passes all policies.
-    pub fn reserve_checked_source(&mut self, subnet: Ipv4Net, user: u32) {
+    pub(crate) fn reserve_checked_source(&mut self, subnet: Ipv4Net, user: u32) {
         let rule = format!("ip saddr {} meta skuid != {user} drop", subnet::checked_source(subnet));
         self.chains.entry("filter-output".into()).or_default().push(rule);
     }
 
     /// Holds the desktop's other users to the policies of these pods, which must be isolated for ingress.
-    pub fn shield_from_users(&mut self, pods: &BTreeSet<Ipv4Addr>, user: u32) {
+    pub(crate) fn shield_from_users(&mut self, pods: &BTreeSet<Ipv4Addr>, user: u32) {
         let jumps = set(pods.iter().map(|pod| format!("{pod} : jump ingress-{pod}")));
         let rule = jumps.map(|jumps| format!("meta skuid != {user} ip daddr vmap {jumps}"));
         self.chains.entry("filter-output".into()).or_default().extend(rule);
     }
 
     /// Leaves the desktop's own connections to these cluster IPs alone. Pods still reach their Services.
-    pub fn keep_for_desktop(&mut self, addresses: impl Iterator<Item = Ipv4Addr>) {
+    pub(crate) fn keep_for_desktop(&mut self, addresses: impl Iterator<Item = Ipv4Addr>) {
         if let (Some(addresses), Some(output)) = (set(addresses), self.chains.get_mut("nat-output")) {
             let exempt = format!("ip daddr != {addresses} {JUMP_SERVICES}");
             output.iter_mut().filter(|rule| *rule == JUMP_SERVICES).for_each(|rule| rule.clone_from(&exempt));
@@ -108,7 +108,7 @@ impl Ruleset {
 
     /// Keeps pods, peers' packets and Services away from the machine's own ports and Docker networks. Pings pass, and so
     /// do connections to the endpoints of `own`.
-    pub fn protect_machine(&mut self, own: &[Frontend]) {
+    pub(crate) fn protect_machine(&mut self, own: &[Frontend]) {
         let allowed = own.iter().flat_map(|frontend| {
             frontend.endpoints.iter().map(|to| format!("{} . {} . {}", to.ip(), frontend.protocol, to.port()))
         });
@@ -328,4 +328,4 @@ fn allow_rule(peer: &str, allow: &Allow) -> Option<String> {
 }
 
 #[cfg(test)]
-pub mod tests;
+pub(crate) mod tests;

@@ -13,18 +13,18 @@ use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
-pub const SERVICE_NAME: &str = "kubernetes.io/service-name";
+pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 const DEFAULT_AFFINITY_S: i32 = 10800;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Protocol {
+pub(crate) enum Protocol {
     Tcp,
     Udp,
 }
 
 impl Protocol {
     /// `None` for SCTP.
-    pub fn parse(name: Option<&str>) -> Option<Self> {
+    pub(crate) fn parse(name: Option<&str>) -> Option<Self> {
         match name {
             None | Some("TCP") => Some(Self::Tcp),
             Some("UDP") => Some(Self::Udp),
@@ -39,13 +39,13 @@ impl fmt::Display for Protocol {
     }
 }
 
-pub fn port_number(number: i32) -> Option<u16> {
+pub(crate) fn port_number(number: i32) -> Option<u16> {
     u16::try_from(number).ok().filter(|port| *port > 0)
 }
 
 /// Who can use a frontend, and at which address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Entry {
+pub(crate) enum Entry {
     /// A cluster IP: for pods and the node itself.
     Cluster(Ipv4Addr),
     /// One of `externalIPs`: for everyone.
@@ -56,43 +56,49 @@ pub enum Entry {
 
 /// An address and port whose connections are spread over endpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Frontend {
+pub(crate) struct Frontend {
     pub owner: Key,
     pub entry: Entry,
     pub protocol: Protocol,
     pub port: u16,
-    pub endpoints: Vec<SocketAddrV4>,
-    pub affinity_s: Option<i32>,
+    pub(crate) endpoints: Vec<SocketAddrV4>,
+    pub(crate) affinity_s: Option<i32>,
     /// `None`: any client.
     pub sources: Option<Vec<Ipv4Net>>,
 }
 
 impl Frontend {
-    pub fn to(owner: Key, entry: Entry, protocol: Protocol, port: u16, endpoint: SocketAddrV4) -> Self {
+    pub(crate) fn to(
+        owner: Key,
+        entry: Entry,
+        protocol: Protocol,
+        port: u16,
+        endpoint: SocketAddrV4,
+    ) -> Self {
         Self { owner, entry, protocol, port, endpoints: vec![endpoint], affinity_s: None, sources: None }
     }
 }
 
 /// The nodes as one of them sees them.
-pub struct Locality<'a> {
+pub(crate) struct Locality<'a> {
     pub node: &'a str,
     pub alive: BTreeSet<&'a str>,
 }
 
-pub struct Backed {
+pub(crate) struct Backed {
     pub key: Key,
     pub service: Arc<Service>,
-    pub slices: Vec<Arc<EndpointSlice>>,
+    pub(crate) slices: Vec<Arc<EndpointSlice>>,
     /// How it violates Pod Security. It may be older than the namespace's label.
     violation: Option<String>,
     /// Its namespace enforces Pod Security, or the node is confined.
-    pub is_restricted: bool,
+    pub(crate) is_restricted: bool,
     /// Whether the node serves more than its cluster IP.
     is_published: bool,
 }
 
 /// All Services, oldest first: the oldest gets a port that several ask for.
-pub fn list(store: &Store) -> Vec<Backed> {
+pub(crate) fn list(store: &Store) -> Vec<Backed> {
     let mut slices: BTreeMap<Key, Vec<_>> = BTreeMap::new();
     for slice in store.list_as::<EndpointSlice>(None).into_iter().filter(|slice| slice.address_type == "IPv4")
     {
@@ -121,7 +127,7 @@ pub fn list(store: &Store) -> Vec<Backed> {
 }
 
 /// Removes the Services that their namespace has no budget for. Returns all that is not served.
-pub fn admit(services: &mut Vec<Backed>) -> Vec<Fault> {
+pub(crate) fn admit(services: &mut Vec<Backed>) -> Vec<Fault> {
     let mut budget = Budget::default();
     let mut faults = Vec::new();
     services.retain(|service| {
@@ -141,7 +147,7 @@ pub fn admit(services: &mut Vec<Backed>) -> Vec<Fault> {
 }
 
 /// Limits the Services to what a confined node serves: cluster IPs in the Service range. Returns all that is not served.
-pub fn confine(services: &mut Vec<Backed>) -> Vec<Fault> {
+pub(crate) fn confine(services: &mut Vec<Backed>) -> Vec<Fault> {
     let range = SERVICE_CIDR.parse::<Ipv4Net>().ok();
     let mut faults = Vec::new();
     services.retain_mut(|service| {
@@ -161,25 +167,25 @@ pub fn confine(services: &mut Vec<Backed>) -> Vec<Fault> {
     faults
 }
 
-pub fn is_ready(endpoint: &Endpoint) -> bool {
+pub(crate) fn is_ready(endpoint: &Endpoint) -> bool {
     endpoint.conditions.as_ref().and_then(|conditions| conditions.ready) != Some(false)
 }
 
-pub fn address(endpoint: &Endpoint) -> Option<Ipv4Addr> {
+pub(crate) fn address(endpoint: &Endpoint) -> Option<Ipv4Addr> {
     endpoint.addresses.first()?.parse().ok()
 }
 
 /// Whether the nodes act as this Service's load balancer.
-pub fn is_balanced(spec: &ServiceSpec) -> bool {
+pub(crate) fn is_balanced(spec: &ServiceSpec) -> bool {
     spec.type_.as_deref() == Some("LoadBalancer") && spec.load_balancer_class.is_none()
 }
 
 impl Backed {
-    pub fn cluster_ip(&self) -> Option<Ipv4Addr> {
+    pub(crate) fn cluster_ip(&self) -> Option<Ipv4Addr> {
         self.service.spec.as_ref()?.cluster_ip.as_ref()?.parse().ok()
     }
 
-    pub fn ports(&self) -> impl Iterator<Item = &ServicePort> {
+    pub(crate) fn ports(&self) -> impl Iterator<Item = &ServicePort> {
         self.service.spec.iter().flat_map(|spec| spec.ports.iter().flatten())
     }
 
@@ -195,7 +201,7 @@ impl Backed {
     }
 
     /// Every endpoint of a port, ready or not.
-    pub fn endpoints(&self, port: &ServicePort) -> Vec<(&Endpoint, SocketAddrV4)> {
+    pub(crate) fn endpoints(&self, port: &ServicePort) -> Vec<(&Endpoint, SocketAddrV4)> {
         let name = port.name.as_deref().unwrap_or_default();
         let mut found = Vec::new();
         for slice in &self.slices {
@@ -209,7 +215,12 @@ impl Backed {
     }
 
     /// The first of these that is not empty: ready endpoints on live nodes, draining ones on live nodes, any ready.
-    pub fn usable(&self, port: &ServicePort, policy: Option<&str>, nodes: &Locality) -> Vec<SocketAddrV4> {
+    pub(crate) fn usable(
+        &self,
+        port: &ServicePort,
+        policy: Option<&str>,
+        nodes: &Locality,
+    ) -> Vec<SocketAddrV4> {
         let mut all = self.endpoints(port);
         if policy == Some("Local") {
             all.retain(|(endpoint, _)| endpoint.node_name.as_deref() == Some(nodes.node));
@@ -231,7 +242,7 @@ impl Backed {
         chosen.map(|(_, address)| *address).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    pub fn frontends(&self, nodes: &Locality) -> Vec<Frontend> {
+    pub(crate) fn frontends(&self, nodes: &Locality) -> Vec<Frontend> {
         let (Some(spec), Some(cluster_ip)) = (&self.service.spec, self.cluster_ip()) else {
             return Vec::new();
         };

@@ -7,13 +7,13 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
 /// The second pool is for sites whose own networks cover the first.
-pub const POOLS: [Ipv4Net; 2] = [
+pub(crate) const POOLS: [Ipv4Net; 2] = [
     Ipv4Net::new_assert(Ipv4Addr::new(10, 112, 0, 0), 12),
     Ipv4Net::new_assert(Ipv4Addr::new(198, 18, 0, 0), 15),
 ];
-pub const PREFIX: u8 = 24;
+pub(crate) const PREFIX: u8 = 24;
 
-pub const SUBNET_LABEL: &str = "gaggle.dev/pod-subnet";
+pub(crate) const SUBNET_LABEL: &str = "gaggle.dev/pod-subnet";
 const SINCE_LABEL: &str = "gaggle.dev/pod-subnet-since";
 /// The desktop's own networks that overlap a pool, as in `10.0.0.0-8_198.18.4.0-24`.
 const AVOID_LABEL: &str = "gaggle.dev/pod-subnet-avoid";
@@ -33,9 +33,9 @@ pub struct Peer {
 
 /// Of two claims to one subnet, the older wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Claim {
+pub(crate) struct Claim {
     pub subnet: Ipv4Net,
-    pub since_s: i64,
+    pub(crate) since_s: i64,
 }
 
 impl Peer {
@@ -62,35 +62,35 @@ pub fn is_subnet_label(name: &str) -> bool {
 }
 
 /// The subnet that a value of [`SUBNET_LABEL`] names.
-pub fn parse(label: &str) -> Option<Ipv4Net> {
+pub(crate) fn parse(label: &str) -> Option<Ipv4Net> {
     label.parse().ok().filter(|address| is_pod_address(*address)).map(of)
 }
 
-pub fn of(address: Ipv4Addr) -> Ipv4Net {
+pub(crate) fn of(address: Ipv4Addr) -> Ipv4Net {
     Ipv4Net::new_assert(address, PREFIX).trunc()
 }
 
 /// The source of the daemon's connections that it has [checked](crate::reach) against the NetworkPolicies itself.
-pub fn checked_source(subnet: Ipv4Net) -> Ipv4Addr {
+pub(crate) fn checked_source(subnet: Ipv4Net) -> Ipv4Addr {
     subnet.broadcast()
 }
 
 /// The node's own address in its subnet.
-pub fn gateway(subnet: Ipv4Net) -> Ipv4Addr {
+pub(crate) fn gateway(subnet: Ipv4Net) -> Ipv4Addr {
     Ipv4Addr::from_bits(subnet.network().to_bits() + 1)
 }
 
-pub fn is_pod_address(address: Ipv4Addr) -> bool {
+pub(crate) fn is_pod_address(address: Ipv4Addr) -> bool {
     POOLS.iter().any(|pool| pool.contains(&address))
 }
 
-pub fn overlaps(networks: &[Ipv4Net], other: Ipv4Net) -> bool {
+pub(crate) fn overlaps(networks: &[Ipv4Net], other: Ipv4Net) -> bool {
     networks.iter().any(|network| network.contains(&other) || other.contains(network))
 }
 
 /// Why a node has to give its subnet up. Another desktop's routes are no reason: they matter only there.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Conflict<'a> {
+pub(crate) enum Conflict<'a> {
     OwnNetwork(Ipv4Net),
     AddressOf(&'a str),
     OlderClaimOf(&'a str),
@@ -107,7 +107,12 @@ impl fmt::Display for Conflict<'_> {
 }
 
 /// `local`: this desktop's networks.
-pub fn conflict<'a>(id: &str, own: Claim, local: &[Ipv4Net], peers: &'a [Peer]) -> Option<Conflict<'a>> {
+pub(crate) fn conflict<'a>(
+    id: &str,
+    own: Claim,
+    local: &[Ipv4Net],
+    peers: &'a [Peer],
+) -> Option<Conflict<'a>> {
     let with = |peer: &'a Peer| {
         let is_older = peer.claim().is_some_and(|other| {
             other.subnet == own.subnet && (other.since_s, peer.id.as_str()) < (own.since_s, id)
@@ -126,7 +131,7 @@ pub fn conflict<'a>(id: &str, own: Claim, local: &[Ipv4Net], peers: &'a [Peer]) 
 
 /// A new subnet, outside all desktops' networks if possible. `None` if this desktop has none free.
 /// `reserved`: subnets of nodes that may be off.
-pub fn choose(
+pub(crate) fn choose(
     id: &str,
     local: &[Ipv4Net],
     peers: &[Peer],
@@ -152,7 +157,7 @@ pub fn choose(
     Some(Claim { subnet, since_s: now_s })
 }
 
-pub fn labels(claim: Claim, local: &[Ipv4Net]) -> BTreeMap<String, String> {
+pub(crate) fn labels(claim: Claim, local: &[Ipv4Net]) -> BTreeMap<String, String> {
     let mut labels = BTreeMap::from([
         (SUBNET_LABEL.to_owned(), claim.subnet.network().to_string()),
         (SINCE_LABEL.to_owned(), claim.since_s.to_string()),

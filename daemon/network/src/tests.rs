@@ -6,11 +6,17 @@ use gaggle_sched::state::{Expect, Key, Resource, Store, Write};
 use proptest::test_runner::{Config as ProptestConfig, RngSeed};
 use serde_json::{Value, json};
 
-pub fn seeded() -> ProptestConfig {
+pub(crate) fn seeded() -> ProptestConfig {
     ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() }
 }
 
-pub fn insert(store: &mut Store, resource: &'static str, namespace: &str, name: &str, mut value: Value) {
+pub(crate) fn insert(
+    store: &mut Store,
+    resource: &'static str,
+    namespace: &str,
+    name: &str,
+    mut value: Value,
+) {
     value["metadata"]["name"] = json!(name);
     value["metadata"]["namespace"] = json!(namespace);
     value["metadata"]["uid"] = json!(name);
@@ -18,13 +24,13 @@ pub fn insert(store: &mut Store, resource: &'static str, namespace: &str, name: 
     store.apply(&Write::Put { key, value, expect: Expect::Any, intent: None }.into()).unwrap();
 }
 
-pub fn insert_namespace(store: &mut Store, name: &str, labels: Value) {
+pub(crate) fn insert_namespace(store: &mut Store, name: &str, labels: Value) {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"labels": labels}});
     insert(store, "namespaces", "", name, namespace);
 }
 
 /// Stores an object and runs the controllers until they rest.
-pub fn put(store: &mut Store, resource: &'static str, name: &str, value: Value) {
+pub(crate) fn put(store: &mut Store, resource: &'static str, name: &str, value: Value) {
     insert(store, resource, "default", name, value);
     for controller in crate::controllers() {
         for key in controller.all(store) {
@@ -41,7 +47,7 @@ fn put_service(store: &mut Store, name: &str) {
     put(store, "services", name, json!({"apiVersion": "v1", "kind": "Service", "spec": spec}));
 }
 
-pub fn put_pod(store: &mut Store, app: &str, node: &str, address: &str, state: &str) {
+pub(crate) fn put_pod(store: &mut Store, app: &str, node: &str, address: &str, state: &str) {
     let ready = if state == "starting" { "False" } else { "True" };
     let pod = json!({
         "apiVersion": "v1", "kind": "Pod",

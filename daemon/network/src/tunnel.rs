@@ -41,18 +41,18 @@ pub trait Carrier: Send + Sync + 'static {
 }
 
 /// The peer id of each subnet's node.
-pub type Owners = BTreeMap<Ipv4Net, String>;
+pub(crate) type Owners = BTreeMap<Ipv4Net, String>;
 
 type Frame = (Instant, Vec<u8>);
 
 /// The device and the tasks that serve it. The device outlives it.
-pub struct Tunnel {
+pub(crate) struct Tunnel {
     pub index: u32,
     tasks: JoinSet<()>,
 }
 
 impl Tunnel {
-    pub fn start(
+    pub(crate) fn start(
         device: AsyncDevice,
         carrier: Arc<dyn Carrier>,
         owners: watch::Receiver<Owners>,
@@ -66,12 +66,12 @@ impl Tunnel {
         Ok(Self { index, tasks })
     }
 
-    pub fn works(&self) -> bool {
+    pub(crate) fn works(&self) -> bool {
         self.tasks.len() == 2 && links::index_of(TUNNEL).is_ok_and(|index| index == self.index)
     }
 
     /// Returns when the device fails, as it does when it is deleted.
-    pub async fn failed(&mut self) {
+    pub(crate) async fn failed(&mut self) {
         self.tasks.join_next().await;
     }
 }

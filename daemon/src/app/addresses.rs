@@ -27,12 +27,12 @@ impl Interface {
 }
 
 /// Those of `listening` that another desktop can use.
-pub fn reachable(listening: &[IpAddr]) -> Vec<IpAddr> {
+pub(crate) fn reachable(listening: &[IpAddr]) -> Vec<IpAddr> {
     best_first(listening, &[])
 }
 
 /// As [`reachable`], given the addresses of connected peers. The first becomes the Node's InternalIP.
-pub fn best_first(listening: &[IpAddr], peers: &[IpAddr]) -> Vec<IpAddr> {
+pub(crate) fn best_first(listening: &[IpAddr], peers: &[IpAddr]) -> Vec<IpAddr> {
     let interfaces = nix::ifaddrs::getifaddrs().inspect_err(|error| {
         tracing::warn!(%error, "cannot list the network interfaces, so Docker's addresses are announced too");
     });

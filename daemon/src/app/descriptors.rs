@@ -4,7 +4,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 /// Takes as many as it may have. It begins with 1024 as a rule, for programs that can count no further, and the API alone may
 /// need more.
-pub fn take_all() {
+pub(crate) fn take_all() {
     let taken = getrlimit(Resource::RLIMIT_NOFILE)
         .and_then(|(_, most)| setrlimit(Resource::RLIMIT_NOFILE, most, most));
     if let Err(error) = taken {

@@ -15,7 +15,7 @@ use std::net::IpAddr;
 
 /// What the owner offers, before what the engine says of the machine.
 #[derive(Clone, Debug)]
-pub struct Offer {
+pub(super) struct Offer {
     pub name: String,
     pub labels: BTreeMap<String, String>,
     pub cpu_millis: Option<u64>,
@@ -24,11 +24,11 @@ pub struct Offer {
     pub started_ms: u64,
     pub api_port: u16,
     pub leaving: Option<Departure>,
-    pub restarting: bool,
+    pub(crate) restarting: bool,
 }
 
 impl Offer {
-    pub fn new(options: &UpOptions, started_ms: u64, api_port: u16) -> Self {
+    pub(super) fn new(options: &UpOptions, started_ms: u64, api_port: u16) -> Self {
         Self {
             name: options.name.as_str().to_owned(),
             labels: options.labels.clone(),
@@ -43,7 +43,7 @@ impl Offer {
     }
 
     /// `addresses`: those that lead here (see [`super::addresses`]); `engine`: what Docker says of the machine; without an answer from it the node is not ready.
-    pub fn facts(&self, addresses: &[IpAddr], engine: &EngineState, owner: &OwnerState) -> NodeFacts {
+    pub(super) fn facts(&self, addresses: &[IpAddr], engine: &EngineState, owner: &OwnerState) -> NodeFacts {
         NodeFacts {
             name: self.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -108,17 +108,17 @@ impl super::Daemon {
     }
 }
 
-pub fn nodes() -> Resource {
+pub(super) fn nodes() -> Resource {
     Resource::fixed("nodes")
 }
 
 /// Whether the Node of this name belongs to this peer.
-pub fn holds_name(store: &Store, name: &str, peer: &str) -> bool {
+pub(crate) fn holds_name(store: &Store, name: &str, peer: &str) -> bool {
     store.get(&Key::new(nodes(), "", name)).is_some_and(|node| node.annotation(node::PEER) == Some(peer))
 }
 
 /// Whether the group has this node as Ready, or at least in its roster with a problem that is its own.
-pub fn node_is_ready(store: &Store, name: &str) -> bool {
+pub(crate) fn node_is_ready(store: &Store, name: &str) -> bool {
     let Some(node) = store.get(&Key::new(nodes(), "", name)) else { return false };
     let conditions = node.value().pointer("/status/conditions").and_then(|all| all.as_array());
     conditions

@@ -20,7 +20,12 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 const IDLE_PAUSE: Duration = Duration::from_secs(60);
 
 /// Returns only if a round panics.
-pub async fn tend_forever(view: View, consensus: Consensus, data_dir: PathBuf, stop_api: CancellationToken) {
+pub(crate) async fn tend_forever(
+    view: View,
+    consensus: Consensus,
+    data_dir: PathBuf,
+    stop_api: CancellationToken,
+) {
     let place = Place { data_dir: Some(data_dir), kubeconfig: None };
     let mut janitor = Janitor::default();
     let mut last: Option<(Clock, Instant)> = None;

@@ -21,7 +21,7 @@ const COMPARE_EVERY: Duration = Duration::from_millis(500);
 
 /// Why the daemon stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Departure {
+pub(super) enum Departure {
     /// A signal: the cluster keeps the Node and expects it back.
     SwitchOff,
     /// `gaggle down`: the cluster forgets the Node.
@@ -29,7 +29,7 @@ pub enum Departure {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Left {
+pub(super) enum Left {
     /// The group goes on without this node.
     Gone(Departure),
     /// This was the only node: its state stays on this disk.
@@ -52,7 +52,7 @@ impl fmt::Display for Left {
 }
 
 /// Waits for the group to let this node go; its facts already say that it is leaving.
-pub async fn leave(
+pub(super) async fn leave(
     consensus: &Consensus,
     agent: &Agent,
     view: &View,
@@ -102,7 +102,7 @@ fn has_unfinished_pods(view: &View, node: &str) -> bool {
 }
 
 /// Gives a merge that is under way time to finish. Otherwise it continues at the next start.
-pub async fn finish_merge(consensus: &Consensus, tell: &impl Fn(String)) {
+pub(crate) async fn finish_merge(consensus: &Consensus, tell: &impl Fn(String)) {
     let deadline = Instant::now() + LET_GO_WITHIN;
     while consensus.has_unmerged_results() {
         if !consensus.status.borrow().quorum || Instant::now() > deadline {
@@ -117,7 +117,7 @@ pub async fn finish_merge(consensus: &Consensus, tell: &impl Fn(String)) {
 /// Waits for the writes that this node has stored without quorum to be committed. Returns whether other nodes have them.
 ///
 /// The leader may refuse one for good. After a while with quorum, anti-entropy has passed it on all the same.
-pub async fn commit_writes(consensus: &Consensus, view: &View, intent: &Intent) -> bool {
+pub(crate) async fn commit_writes(consensus: &Consensus, view: &View, intent: &Intent) -> bool {
     let deadline = Instant::now() + LET_GO_WITHIN;
     let mut waiting = uncommitted(view, intent).await;
     let mut had_quorum = true;
@@ -135,7 +135,7 @@ pub async fn commit_writes(consensus: &Consensus, view: &View, intent: &Intent) 
 
 /// Why a node that was told to leave erases nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MustKeep {
+pub(crate) enum MustKeep {
     #[error("no other host is on, so this node may have the only copy of the cluster's state")]
     LastHost,
     #[error("this node has not left, and its cluster may need it for quorum")]
@@ -146,7 +146,7 @@ pub enum MustKeep {
 
 /// What `gaggle down` has not erased.
 #[derive(Debug, thiserror::Error)]
-pub enum Remains {
+pub(crate) enum Remains {
     #[error(
         "nothing was erased: {0}. Run `gaggle up` and repeat this while the other hosts are on, or give up the data with \
          `gaggle reset`"
@@ -168,7 +168,7 @@ pub enum Remains {
 }
 
 /// Whether a node may erase its state. `is_shared`: the cluster has all of its writes and results.
-pub fn may_erase(left: Left, kind: NodeKind, is_shared: bool) -> Result<(), MustKeep> {
+pub(crate) fn may_erase(left: Left, kind: NodeKind, is_shared: bool) -> Result<(), MustKeep> {
     match (left, kind) {
         (Left::Last, NodeKind::Host) => Err(MustKeep::LastHost),
         (Left::TimedOut, NodeKind::Host) | (Left::Interrupted, _) => Err(MustKeep::StillMember),
@@ -179,7 +179,7 @@ pub fn may_erase(left: Left, kind: NodeKind, is_shared: bool) -> Result<(), Must
 }
 
 /// Stops the pods where they are, within a time.
-pub async fn halt(agent: &Agent, tell: &impl Fn(String)) {
+pub(crate) async fn halt(agent: &Agent, tell: &impl Fn(String)) {
     tell("the machine is shutting down: stopping this node's pods".into());
     let halted = tokio::time::timeout(PODS_WITHIN, agent.halt()).await;
     let problem = agent.engine().borrow().problem.clone();
@@ -193,7 +193,7 @@ pub async fn halt(agent: &Agent, tell: &impl Fn(String)) {
 }
 
 /// Removes all containers of pods, within a time.
-pub async fn clear(agent: &Agent, tell: &impl Fn(String)) {
+pub(super) async fn clear(agent: &Agent, tell: &impl Fn(String)) {
     agent.clear();
     let mut pods = agent.pods();
     let count = *pods.borrow_and_update();

@@ -24,10 +24,10 @@ mod unused;
 mod watches;
 mod workflows;
 
-pub use crate::rekey::Rekeyed;
+pub(crate) use crate::rekey::Rekeyed;
 pub(crate) use name::NAME_FILE;
-pub use name::Renamed;
-pub use sleep::Resumed;
+pub(crate) use name::Renamed;
+pub(crate) use sleep::Resumed;
 pub(crate) use stop::Excluded;
 
 use crate::consensus::{self, Consensus, ConsensusStatus};
@@ -42,7 +42,7 @@ use crate::rekey::{Rekey, missed};
 use anyhow::Context;
 use facts::Offer;
 use gaggle_agent::Agent;
-pub use gaggle_base::now;
+pub(crate) use gaggle_base::now;
 use gaggle_common::tasks::{self, Supervisor};
 use gaggle_gossip::intent::Intent;
 use gaggle_gossip::membership::Membership;
@@ -65,7 +65,7 @@ const AFTER_FAILURE: &str = "This is a bug in gaggle. The daemon stops so that o
 
 /// What a person in front of `gaggle up` should see.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Milestone {
+pub(crate) enum Milestone {
     /// A passphrase was made: the line to type on the other desktops.
     MadePassphrase {
         passphrase: String,
@@ -89,7 +89,7 @@ pub enum Milestone {
 ///
 /// # Errors
 /// [`Renamed`], [`Resumed`] and [`Rekeyed`] ask the caller to start the process again.
-pub async fn run(
+pub(crate) async fn run(
     options: UpOptions,
     report: impl Fn(Milestone) + Send + Sync + 'static,
 ) -> anyhow::Result<()> {

@@ -26,7 +26,7 @@ const MAX_LENGTH: usize = 63;
 /// The daemon has stopped in order to start again under another name.
 #[derive(Debug, thiserror::Error)]
 #[error("another node is named {wanted}, so this one restarts as {name} (choose your own name with --name)")]
-pub struct Renamed {
+pub(crate) struct Renamed {
     wanted: NodeName,
     name: NodeName,
 }

@@ -18,7 +18,7 @@ use tokio::sync::{Mutex, mpsc, watch};
 
 const WAITING_CONNECTIONS: usize = 64;
 
-pub struct Service {
+pub(crate) struct Service {
     /// `None` if this node can never have one: its pods are on Docker's bridge.
     pub network: Option<Network>,
     pub labels: watch::Receiver<BTreeMap<String, String>>,
@@ -39,7 +39,7 @@ impl Carrier for Tunnel {
 }
 
 impl Service {
-    pub async fn start(
+    pub(super) async fn start(
         options: &UpOptions,
         (me, api): (PeerId, SocketAddr),
         view: &View,
@@ -72,7 +72,7 @@ impl Service {
     }
 
     /// For a node whose pods are meant to be on Docker's bridge.
-    pub fn absent() -> Self {
+    pub(super) fn absent() -> Self {
         Self {
             network: None,
             labels: watch::channel(BTreeMap::new()).1,
@@ -81,7 +81,7 @@ impl Service {
     }
 
     /// Removes everything that the pod network added to the desktop.
-    pub async fn remove(&mut self, tell: &(impl Fn(String) + ?Sized)) {
+    pub(super) async fn remove(&mut self, tell: &(impl Fn(String) + ?Sized)) {
         if let Some(network) = self.network.take()
             && let Err(error) = network.remove().await
         {

@@ -16,7 +16,7 @@ const AGAIN: Duration = Duration::from_secs(1);
 const GATHER: Duration = Duration::from_secs(1);
 
 /// Stores notes as events until the agent ends.
-pub async fn store_forever(
+pub(crate) async fn store_forever(
     view: View,
     propose: Arc<dyn Propose>,
     mut notes: mpsc::Receiver<Note>,

@@ -88,7 +88,7 @@ fn other_nodes(store: &Store, own_name: &str) -> Readiness {
 }
 
 /// Reports at intervals until the saved state is loaded, which takes long with many files in volumes.
-pub async fn while_loading<T>(load: impl Future<Output = T>, report: impl Fn(Milestone)) -> T {
+pub(crate) async fn while_loading<T>(load: impl Future<Output = T>, report: impl Fn(Milestone)) -> T {
     let began = tokio::time::Instant::now();
     let mut load = std::pin::pin!(load);
     loop {
@@ -102,7 +102,7 @@ pub async fn while_loading<T>(load: impl Future<Output = T>, report: impl Fn(Mil
     }
 }
 
-pub async fn report_forever(
+pub(crate) async fn report_forever(
     view: View,
     status: watch::Receiver<ConsensusStatus>,
     own_name: String,

@@ -5,7 +5,7 @@ use gaggle_api::tokens::Revocations;
 use gaggle_gossip::intent::Intent;
 
 /// Reads the document once; whether it could be read.
-pub async fn heed(intent: &Intent, revocations: &Revocations) -> bool {
+pub(crate) async fn heed(intent: &Intent, revocations: &Revocations) -> bool {
     match intent.value(&doc_key(&Revocations::key())).await {
         Ok(document) => {
             revocations.heard(document.as_ref());
@@ -19,7 +19,7 @@ pub async fn heed(intent: &Intent, revocations: &Revocations) -> bool {
 }
 
 /// Reads it again whenever it changes.
-pub async fn heed_forever(intent: Intent, revocations: Revocations) {
+pub(crate) async fn heed_forever(intent: Intent, revocations: Revocations) {
     let mut changed = intent.changed();
     let mut seen = None;
     loop {

@@ -12,15 +12,15 @@ use tokio::sync::watch;
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Availability {
-    pub sharing: Sharing,
-    pub pressure: Pressure,
+pub(super) struct Availability {
+    pub(crate) sharing: Sharing,
+    pub(crate) pressure: Pressure,
     /// Always false unless an option depends on it.
-    pub is_owner_present: bool,
+    pub(crate) is_owner_present: bool,
 }
 
 impl Availability {
-    pub fn labels(&self) -> impl Iterator<Item = (String, String)> {
+    pub(super) fn labels(&self) -> impl Iterator<Item = (String, String)> {
         let sharing = Some(self.sharing.reason()).filter(|_| self.sharing != Sharing::Always);
         let all = [
             (SHARING_LABEL, sharing),
@@ -32,7 +32,7 @@ impl Availability {
 }
 
 /// The first look is taken before this returns, so that pods which were frozen stay so.
-pub async fn watch(
+pub(super) async fn watch(
     (share, may_sleep): (Share, bool),
     mut pause: watch::Receiver<Pause>,
     agent: Agent,

@@ -3,22 +3,22 @@
 use nix::libc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-pub struct StopSignals(Vec<Signal>);
+pub(super) struct StopSignals(Vec<Signal>);
 
 impl StopSignals {
-    pub fn listen() -> std::io::Result<Self> {
+    pub(super) fn listen() -> std::io::Result<Self> {
         let hangup = (!is_hangup_ignored()).then(SignalKind::hangup);
         let kinds = [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup);
         kinds.map(signal).collect::<Result<_, _>>().map(Self)
     }
 
-    pub async fn recv(&mut self) {
+    pub(super) async fn recv(&mut self) {
         futures::future::select_all(self.0.iter_mut().map(|signal| Box::pin(signal.recv()))).await;
     }
 }
 
 /// Asks the daemon to exit but leave its pods running, because a service manager is about to start it again.
-pub fn restart() -> std::io::Result<Signal> {
+pub(super) fn restart() -> std::io::Result<Signal> {
     signal(SignalKind::user_defined1())
 }
 

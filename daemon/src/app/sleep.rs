@@ -34,9 +34,9 @@ const WAKE_PORT: u16 = 9;
 /// The daemon has stopped for a suspend, which is over: start it again.
 #[derive(Debug, thiserror::Error)]
 #[error("awake; rejoining the cluster")]
-pub struct Resumed;
+pub(crate) struct Resumed;
 
-pub struct Sleeper {
+pub(crate) struct Sleeper {
     after: Option<Duration>,
     node: String,
     view: View,
@@ -61,7 +61,7 @@ impl super::Daemon {
 
 impl Sleeper {
     /// Returns when the node is to suspend.
-    pub async fn until_due(self, report: impl Fn(Milestone)) {
+    pub(super) async fn until_due(self, report: impl Fn(Milestone)) {
         let Some(after) = self.after else { return std::future::pending().await };
         let mut reported = String::new();
         loop {
@@ -153,7 +153,7 @@ async fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
 }
 
 /// Suspends the machine. Returns [`Resumed`] when it runs again, and `Ok` if a signal stops the daemon meanwhile.
-pub async fn suspend(mut signals: StopSignals, report: &impl Fn(Milestone)) -> anyhow::Result<()> {
+pub(super) async fn suspend(mut signals: StopSignals, report: &impl Fn(Milestone)) -> anyhow::Result<()> {
     let suspended = async {
         let mut last = boottime_ms();
         // As root, systemctl would override the locks of programs that prevent a suspend.
@@ -179,7 +179,7 @@ pub async fn suspend(mut signals: StopSignals, report: &impl Fn(Milestone)) -> a
 }
 
 /// Sends magic packets to the neighbours that the leader wants awake.
-pub async fn wake_neighbours_forever(view: View, me: String) {
+pub(crate) async fn wake_neighbours_forever(view: View, me: String) {
     loop {
         ticks::tick(PACKET_EVERY).await;
         let waking: Vec<_> = view.read(|store| {
@@ -205,7 +205,12 @@ fn send_magic_packet(wake: &WakeAddress) -> std::io::Result<()> {
 }
 
 /// On the leader: wakes nodes that hold volume data which no reachable node has.
-pub async fn wake_for_data_forever(view: View, consensus: Consensus, storage: Arc<Storage>, me: String) {
+pub(crate) async fn wake_for_data_forever(
+    view: View,
+    consensus: Consensus,
+    storage: Arc<Storage>,
+    me: String,
+) {
     loop {
         sleep(DATA_EVERY).await;
         let any_asleep =

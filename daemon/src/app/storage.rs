@@ -33,7 +33,7 @@ const AT_SHUTDOWN: Duration = Duration::from_secs(10);
 /// How long a node that is switched off spends on handing over its last copies.
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(30);
 
-pub fn start(
+pub(super) fn start(
     nodes: Nodes,
     consensus: &Consensus,
     (name, peer): (&str, &str),
@@ -58,25 +58,25 @@ pub fn start(
 }
 
 /// The running parts, and their steps in a shutdown.
-pub struct Service {
+pub(crate) struct Service {
     pub store: Arc<Storage>,
     pub logs: Arc<PodLogs>,
     mounts: Arc<PodMounts>,
 }
 
 impl Service {
-    pub fn new(store: Arc<Storage>, mounts: Arc<PodMounts>, pods: Arc<dyn PodStreams>) -> Self {
+    pub(super) fn new(store: Arc<Storage>, mounts: Arc<PodMounts>, pods: Arc<dyn PodStreams>) -> Self {
         Self { logs: PodLogs::start(store.clone(), pods), store, mounts }
     }
 
-    pub async fn store_logs(&self) {
+    pub(super) async fn store_logs(&self) {
         if tokio::time::timeout(AT_SHUTDOWN, self.logs.store_before_stop()).await != Ok(true) {
             tracing::warn!("some logs of finished pods were not copied to other nodes");
         }
     }
 
     /// A node that leaves for good takes as long as it needs.
-    pub async fn hand_over(&self, departure: Departure, tell: &(dyn Fn(String) + Sync)) {
+    pub(super) async fn hand_over(&self, departure: Departure, tell: &(dyn Fn(String) + Sync)) {
         self.store.announce_leaving();
         let within = if departure == Departure::Down { Duration::MAX } else { HAND_OVER_WITHIN };
         match tokio::time::timeout(within, self.store.hand_over(tell)).await {
@@ -87,7 +87,7 @@ impl Service {
     }
 
     /// Notes what becomes unreadable for `gaggle reset`, and warns of it unless all other nodes are off.
-    pub async fn report_last_copies(&self, is_alone: bool, tell: &(dyn Fn(String) + Sync)) {
+    pub(super) async fn report_last_copies(&self, is_alone: bool, tell: &(dyn Fn(String) + Sync)) {
         match self.store.note_last_copies().await {
             Ok(last) if last.is_empty() || is_alone => {}
             Ok(last) => tell(format!(
@@ -101,13 +101,13 @@ impl Service {
     }
 
     /// For a node that is about to be erased. After a failure there is no note, so that all copies stay.
-    pub async fn keep_only_last_copies(&self, tell: &(dyn Fn(String) + Sync)) {
+    pub(super) async fn keep_only_last_copies(&self, tell: &(dyn Fn(String) + Sync)) {
         if let Err(error) = self.store.keep_only_last_copies().await {
             tell(format!("warning: cannot tell whether other nodes have all volume data: {error}"));
         }
     }
 
-    pub async fn stop(&self) {
+    pub(super) async fn stop(&self) {
         let released = tokio::time::timeout(AT_SHUTDOWN, self.mounts.release_unused()).await;
         if released != Ok(Ok(())) {
             tracing::warn!(?released, "some volumes stay mounted until the next start");
@@ -129,7 +129,7 @@ fn grace() -> anyhow::Result<Duration> {
 
 /// The first node label says whether pods can mount shared volumes here. With either value, it also tells other nodes
 /// that this release has a blob store.
-pub fn labels(report: impl Fn(String)) -> [(String, String); 2] {
+pub(super) fn labels(report: impl Fn(String)) -> [(String, String); 2] {
     let supported = gaggle_storage::mount::check_support();
     if let Err(remedy) = &supported {
         report(format!("pods with shared volumes cannot run on this node: {remedy}"));
@@ -160,7 +160,7 @@ fn serve(storage: Arc<Storage>, port: &DataPort) -> io::Result<()> {
     Ok(())
 }
 
-pub struct Nodes {
+pub(super) struct Nodes {
     view: View,
     members: watch::Receiver<Members>,
     consensus: Consensus,
@@ -171,7 +171,7 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    pub fn new(view: &View, membership: &Membership, consensus: &Consensus, port: &DataPort) -> Self {
+    pub(super) fn new(view: &View, membership: &Membership, consensus: &Consensus, port: &DataPort) -> Self {
         let (members, consensus) = (membership.members(), consensus.clone());
         Self {
             view: view.clone(),

@@ -15,13 +15,13 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-pub fn controllers() -> Vec<Box<dyn Controller>> {
+pub(super) fn controllers() -> Vec<Box<dyn Controller>> {
     gaggle_workflow::controllers(Arc::new(WorkflowRules))
 }
 
 /// Returns the API, extended so that a port-forward to `argo-server` reaches this port. Without an address, that is the
 /// only way to it.
-pub fn start(
+pub(super) fn start(
     state: ApiState,
     api: Router,
     lead: watch::Receiver<Option<Lead>>,

@@ -23,7 +23,7 @@ use std::path::Path;
 /// To switch a node off and have it remembered, stop `gaggle up` with Ctrl-C or shut the machine down.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
-pub struct DownArgs {}
+pub(super) struct DownArgs {}
 
 const NOT_RUNNING: &str = "\
 nothing was erased: no daemon runs on this node, so it cannot hand over its data
@@ -41,7 +41,7 @@ pub(super) enum Stopped {
     Keeping(String),
 }
 
-pub async fn run(place: &Place, _args: DownArgs) -> Result<()> {
+pub(super) async fn run(place: &Place, _args: DownArgs) -> Result<()> {
     let stopped = if place.kubeconfig.is_some() {
         leave(&Connection::open(place).await?).await?
     } else {

@@ -6,7 +6,7 @@ use anyhow::Context;
 
 /// The fencing watchdog: stops at-most-once pods when the daemon cannot; started by gaggle itself
 #[derive(clap::Args, Debug)]
-pub struct GuardArgs {
+pub(super) struct GuardArgs {
     /// Where Docker listens
     #[arg(long, value_name = "URL")]
     docker_host: String,
@@ -18,7 +18,7 @@ pub struct GuardArgs {
     node: String,
 }
 
-pub fn run(place: Place, args: GuardArgs) -> anyhow::Result<()> {
+pub(super) fn run(place: Place, args: GuardArgs) -> anyhow::Result<()> {
     let data_dir = place.data_dir.context("the fencing watchdog needs --data-dir")?;
     let GuardArgs { docker_host, cluster, node } = args;
     guard::run(&GuardConfig { data_dir, docker_host, cluster, node })

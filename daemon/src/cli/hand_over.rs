@@ -25,7 +25,7 @@ const READABLE_BY_OTHERS: u32 = 0o044;
 
 /// The passphrase that this process was given, by argument, file or environment, in that order. Must run before any
 /// other thread does. Returns only in a process whose arguments and environment do not contain it.
-pub fn take_passphrase(place: &Place, args: &UpArgs) -> anyhow::Result<Option<Passphrase>> {
+pub(crate) fn take_passphrase(place: &Place, args: &UpArgs) -> anyhow::Result<Option<Passphrase>> {
     if let Some(number) = std::env::var_os(PIPE_VARIABLE) {
         forget(PIPE_VARIABLE);
         forget(VARIABLE);
@@ -87,7 +87,7 @@ fn replace_process(
 }
 
 /// This program with these arguments, and without the passphrase.
-pub fn own_command(place: &Place, args: &UpArgs) -> std::process::Command {
+pub(crate) fn own_command(place: &Place, args: &UpArgs) -> std::process::Command {
     let program = std::env::current_exe()
         .ok()
         .filter(|path| path.exists())

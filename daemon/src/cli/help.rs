@@ -15,7 +15,7 @@ const TASKS: [(&str, &[&str]); 6] = [
     ),
 ];
 
-pub const EXAMPLES: &str = "\
+pub(crate) const EXAMPLES: &str = "\
 Examples:
   gaggle up                   on the first node; prints a passphrase
   gaggle up --ask             on every other node; asks for it
@@ -28,7 +28,7 @@ kubectl works too: gaggle kubeconfig > config && kubectl --kubeconfig config get
 Exit codes: 0 success, 1 failure, 2 usage error. exec returns its command's exit code.";
 
 /// clap has no headings for subcommands, so they are listed in the template.
-pub fn by_task(cli: Command) -> Command {
+pub(crate) fn by_task(cli: Command) -> Command {
     let styles = cli.get_styles();
     let header = styles.get_header();
     let literal = styles.get_literal();

@@ -26,7 +26,7 @@ enum Message {
 
 /// Takes lines without ever waiting. Each write is one line, as `tracing` makes them.
 #[derive(Clone)]
-pub struct Lines {
+pub(crate) struct Lines {
     sender: SyncSender<Message>,
     lost: Arc<AtomicU64>,
 }
@@ -36,7 +36,7 @@ impl Lines {
     ///
     /// # Errors
     /// When there can be no thread.
-    pub fn to(out: impl Write + Send + 'static) -> io::Result<Self> {
+    pub(super) fn to(out: impl Write + Send + 'static) -> io::Result<Self> {
         let (sender, waiting) = sync_channel(WAITING);
         let lost = Arc::default();
         let lines = Self { sender, lost: Arc::clone(&lost) };
@@ -45,7 +45,7 @@ impl Lines {
     }
 
     /// Waits until what was said is written, but not for long.
-    pub fn finish(&self) {
+    pub(super) fn finish(&self) {
         let (done, written) = sync_channel(1);
         let (mut end, until) = (Message::End(done), Instant::now() + LAST_WORDS);
         while let Err(TrySendError::Full(waiting)) = self.sender.try_send(end) {

@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use std::io::{IsTerminal, Write};
 
-pub fn confirm(question: &str) -> anyhow::Result<bool> {
+pub(super) fn confirm(question: &str) -> anyhow::Result<bool> {
     let input = std::io::stdin();
     ensure!(input.is_terminal(), "cannot prompt: stdin is not a terminal. Pass --yes to confirm");
     write!(std::io::stdout(), "{question} Type yes: ")?;

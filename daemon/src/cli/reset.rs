@@ -22,13 +22,13 @@ use std::path::Path;
 /// volume data, reset says so and asks again.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = "Example:\n  gaggle reset && gaggle up --ask")]
-pub struct ResetArgs {
+pub(super) struct ResetArgs {
     /// Do not ask for confirmation, not even before erasing the last copy of volume data
     #[arg(short, long)]
     yes: bool,
 }
 
-pub async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
+pub(super) async fn run(place: &Place, args: ResetArgs) -> anyhow::Result<()> {
     ensure!(place.kubeconfig.is_none(), Usage("reset affects only this machine: omit --kubeconfig".into()));
     let path = std::path::absolute(place.data_dir()?)?;
     let unreadable = || format!("cannot read {}: run this as the user who ran `gaggle up`", path.display());

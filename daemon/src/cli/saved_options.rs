@@ -43,7 +43,7 @@ fn to_save(args: &UpArgs) -> Vec<String> {
 }
 
 /// Adds the saved options that `args` does not give. Also returns what was added.
-pub fn restore(args: UpArgs, dir: &Path) -> anyhow::Result<(UpArgs, Vec<String>)> {
+pub(crate) fn restore(args: UpArgs, dir: &Path) -> anyhow::Result<(UpArgs, Vec<String>)> {
     let path = dir.join(FILE);
     if args.reset_options {
         return remove_if_present(&dir.join(NAME_FILE)).map(|()| (args, Vec::new()));
@@ -67,18 +67,18 @@ pub fn restore(args: UpArgs, dir: &Path) -> anyhow::Result<(UpArgs, Vec<String>)
 }
 
 /// The options that a plain `gaggle up` would run with.
-pub fn effective(place: &Place) -> anyhow::Result<UpOptions> {
+pub(crate) fn effective(place: &Place) -> anyhow::Result<UpOptions> {
     let Command::Up(args) = Cli::try_parse_from(["gaggle", "up"])?.command else {
         bail!("`up` is not a command")
     };
     restore(args, &place.data_dir()?)?.0.into_options(place, None)
 }
 
-pub fn discard(dir: &Path) -> anyhow::Result<()> {
+pub(crate) fn discard(dir: &Path) -> anyhow::Result<()> {
     remove_if_present(&dir.join(FILE))
 }
 
-pub fn save(args: &UpArgs, dir: &Path) -> anyhow::Result<()> {
+pub(crate) fn save(args: &UpArgs, dir: &Path) -> anyhow::Result<()> {
     write_atomically(&dir.join(FILE), &serde_json::to_vec_pretty(&to_save(args))?)
 }
 

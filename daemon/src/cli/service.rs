@@ -27,13 +27,13 @@ const READY_WITHIN: Duration = Duration::from_secs(30);
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
 /// The exit code for an error that needs a special one under systemd.
-pub fn exit_code(error: &anyhow::Error) -> Option<u8> {
+pub(crate) fn exit_code(error: &anyhow::Error) -> Option<u8> {
     (error.is::<Excluded>() && std::env::var_os(SERVICE_VARIABLE).is_some()).then_some(EXCLUDED)
 }
 
 /// Moves this process, a helper that outlives the daemon, from the service to a scope of its own. Otherwise systemd
 /// reports an unclean termination at each restart. At a shutdown the scope stays, because the daemon still needs it.
-pub fn leave_unit(helper: &str) {
+pub(crate) fn leave_unit(helper: &str) {
     let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     if !cgroups.lines().any(|line| line.ends_with(&format!("/{UNIT}"))) {
         return;
@@ -54,7 +54,7 @@ pub fn leave_unit(helper: &str) {
 }
 
 /// Joins the cluster, starts or restarts the service, and waits until the node is ready.
-pub async fn install(options: &UpOptions, args: &UpArgs) -> anyhow::Result<()> {
+pub(crate) async fn install(options: &UpOptions, args: &UpArgs) -> anyhow::Result<()> {
     ensure!(nix::unistd::geteuid().is_root(), "--service needs root: run `sudo gaggle up --service`");
     ensure!(
         Path::new("/run/systemd/system").is_dir(),
@@ -157,7 +157,7 @@ async fn fetch_status(place: &Place) -> Option<Value> {
 }
 
 /// Refuses to create a cluster as a service, which `--service` does before. The unit outlasts a `down` from another machine.
-pub fn require_cluster(options: &UpOptions) -> Result<(), Excluded> {
+pub(crate) fn require_cluster(options: &UpOptions) -> Result<(), Excluded> {
     let has_key = options.passphrase.is_some() || options.data_dir.join("cluster.key").exists();
     if has_key || std::env::var_os(SERVICE_VARIABLE).is_none() {
         return Ok(());
@@ -167,7 +167,7 @@ pub fn require_cluster(options: &UpOptions) -> Result<(), Excluded> {
 }
 
 /// Stops and removes the service if it is this data directory's.
-pub fn remove(dir: &Path) -> anyhow::Result<()> {
+pub(super) fn remove(dir: &Path) -> anyhow::Result<()> {
     if is_installed_for(dir) {
         systemctl(&["disable", "--now", UNIT])?;
         std::fs::remove_file(UNIT_FILE).with_context(|| format!("cannot remove {UNIT_FILE}"))?;

@@ -40,43 +40,43 @@ use std::time::Duration;
 /// SIGUSR1 stops the daemon for a restart, and leaves its pods running.
 #[derive(clap::Args, Clone, Debug, PartialEq)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
-pub struct UpArgs {
+pub(super) struct UpArgs {
     /// The passphrase of the cluster: five words or more. Prefer --ask: an argument stays in the shell's history and sudo's log
     #[arg(value_name = "PASSPHRASE", hide_possible_values = true)]
     pub passphrase: Vec<String>,
     /// Read the passphrase from FILE, which should be readable by you alone
     #[arg(long, value_name = "FILE")]
-    pub passphrase_file: Option<PathBuf>,
+    pub(crate) passphrase_file: Option<PathBuf>,
     /// Ask for the passphrase on the terminal, without showing it
     #[arg(long, conflicts_with_all = ["passphrase", "passphrase_file"])]
     pub ask: bool,
     /// Take PASSPHRASE as the code of an invitation from `gaggle invite`
     #[arg(long)]
-    pub invitation: bool,
+    pub(crate) invitation: bool,
     /// Install and start a systemd service, so that the node survives logout and reboot, and return
     #[arg(long)]
-    pub service: bool,
+    pub(crate) service: bool,
     /// Accept a guessable passphrase: for local experiments only
     #[arg(long)]
-    pub force_weak_passphrase: bool,
+    pub(crate) force_weak_passphrase: bool,
     /// Keep this node's data under the given passphrase, even if none of its peers has it: to overrule a hostile rekey
     #[arg(long)]
-    pub replace_passphrase: bool,
+    pub(crate) replace_passphrase: bool,
     /// The name of this node [default: the host name]
     #[arg(long, value_name = "NAME")]
     pub name: Option<NodeName>,
     /// Where Docker listens [default: unix:///var/run/docker.sock]
     #[arg(long, value_name = "URL", env = "DOCKER_HOST")]
-    pub docker_host: Option<DockerHost>,
+    pub(crate) docker_host: Option<DockerHost>,
     /// Where the other nodes reach this one [default: 0.0.0.0:7474]
     #[arg(long, value_name = "ADDRESS", value_parser = parse_listen)]
     pub listen: Option<SocketAddr>,
     /// Where the Kubernetes API listens [default: 0.0.0.0:6443]
     #[arg(long, value_name = "ADDRESS", value_parser = parse_api_listen)]
-    pub api_listen: Option<SocketAddr>,
+    pub(crate) api_listen: Option<SocketAddr>,
     /// TCP port for volume and image transfers, on the address of --listen [default: 7475, or a free one]
     #[arg(long, value_name = "PORT")]
-    pub data_port: Option<u16>,
+    pub(crate) data_port: Option<u16>,
     /// A node to reach beyond this network (may be repeated)
     #[arg(long = "peer", value_name = "HOST[:PORT]")]
     pub peers: Vec<PeerAddress>,
@@ -85,13 +85,13 @@ pub struct UpArgs {
     pub labels: Vec<Label>,
     /// The CPU that all pods together may use: cores, or thousandths as in 1500m [default: all]
     #[arg(long, value_name = "CORES")]
-    pub cpu: Option<CpuMillis>,
+    pub(crate) cpu: Option<CpuMillis>,
     /// The memory that all pods together may use, as in 8Gi [default: three quarters of this machine's]
     #[arg(long, value_name = "AMOUNT")]
     pub memory: Option<MemoryBytes>,
     /// How many pods this node runs at most [default: 110]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
-    pub max_pods: Option<u32>,
+    pub(crate) max_pods: Option<u32>,
     #[command(flatten)]
     pub owner: OwnerArgs,
     /// Maximum number of Raft voters: 1, 3, 5 or 7. Use the same value on every node; the leader's applies [default: 7]
@@ -102,13 +102,13 @@ pub struct UpArgs {
     /// If the other nodes are running behind a network partition, pods may run twice until it heals.
     /// To decide case by case, use `gaggle recover` instead.
     #[arg(long, value_name = "DURATION")]
-    pub autonomy: Option<Autonomy>,
+    pub(crate) autonomy: Option<Autonomy>,
     /// Discard the options saved by earlier starts
     #[arg(long)]
-    pub reset_options: bool,
+    pub(crate) reset_options: bool,
     /// Log peer IDs and protocol steps (-vv: everything); GAGGLE_LOG sets an exact filter
     #[arg(short, long, action = clap::ArgAction::Count)]
-    pub verbose: u8,
+    pub(crate) verbose: u8,
 }
 
 /// A node needs some time to take work after it wakes.
@@ -116,25 +116,25 @@ const LEAST_SLEEP_AFTER: Duration = Duration::from_secs(10);
 const LONGEST_SLEEP_AFTER: Duration = Duration::from_secs(365 * 86_400);
 
 #[derive(clap::Args, Clone, Debug, PartialEq)]
-pub struct OwnerArgs {
+pub(super) struct OwnerArgs {
     /// Lend only CPU: this node never votes, holds no copies, and may vanish at any time. --guest=false ends that
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub guest: Option<bool>,
+    pub(crate) guest: Option<bool>,
     /// Refuse privileged pods, host paths, published ports and whatever else would touch this machine [default: as --guest]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub confine: Option<bool>,
+    pub(crate) confine: Option<bool>,
     /// Keep pods from using up this machine's processes [default: true]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub cap_processes: Option<bool>,
+    pub(crate) cap_processes: Option<bool>,
     /// Let the HTTP requests and buckets of all workflows reach this machine's loopback [default: false]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub workflow_loopback: Option<bool>,
+    pub(crate) workflow_loopback: Option<bool>,
     /// When this node runs pods: always, idle (while its owner is away), or local hours such as 19:00-07:00 [default: always]
     #[arg(long, value_name = "WHEN")]
-    pub share: Option<Share>,
+    pub(crate) share: Option<Share>,
     /// Suspend after this long without pods or owner (30m); the cluster wakes the node by Wake-on-LAN [default: never]
     #[arg(long, value_name = "DURATION", value_parser = parse_sleep_after)]
-    pub sleep_after: Option<Duration>,
+    pub(crate) sleep_after: Option<Duration>,
 }
 
 fn parse_sleep_after(text: &str) -> anyhow::Result<Duration> {
@@ -158,7 +158,7 @@ Examples:
   gaggle up --cpu 4 --memory 8Gi --label gpu=yes     limit the offered resources and add a label";
 
 impl UpArgs {
-    pub fn log_filter(&self) -> &'static str {
+    pub(crate) fn log_filter(&self) -> &'static str {
         // Automerge describes every column that it reads to whoever listens, which costs as much as the reading.
         match self.verbose {
             0 => "error,gaggle=warn,openraft=off",
@@ -167,7 +167,7 @@ impl UpArgs {
         }
     }
 
-    pub fn into_options(self, place: &Place, given: Option<Passphrase>) -> anyhow::Result<UpOptions> {
+    pub(crate) fn into_options(self, place: &Place, given: Option<Passphrase>) -> anyhow::Result<UpOptions> {
         let here = Surroundings::here();
         let passphrase = if self.ask { Some(ask_for_passphrase()?) } else { given };
         let data_dir = place.data_dir()?;
@@ -213,7 +213,7 @@ impl UpArgs {
     }
 
     /// The same command line without the passphrase.
-    pub fn without_passphrase(&self, place: &Place) -> Vec<OsString> {
+    pub(crate) fn without_passphrase(&self, place: &Place) -> Vec<OsString> {
         let mut line: Vec<OsString> = vec!["up".into()];
         let mut option = |name: &str, value: OsString| {
             let mut joined = OsString::from(name);
@@ -299,7 +299,7 @@ impl UpArgs {
 }
 
 /// Runs the daemon with the given options and the saved ones.
-pub async fn run(place: &Place, args: UpArgs, passphrase: Option<Passphrase>) -> anyhow::Result<()> {
+pub(super) async fn run(place: &Place, args: UpArgs, passphrase: Option<Passphrase>) -> anyhow::Result<()> {
     let dir = place.data_dir()?;
     left::finish(&dir)?;
     let (args, restored) = saved_options::restore(args, &dir)?;
@@ -349,7 +349,7 @@ fn check_role(options: &UpOptions) -> Result<(), Usage> {
 }
 
 /// Replaces this process if the daemon stopped to take another name or key, or to suspend. Otherwise returns the error.
-pub fn restart_if_asked(error: anyhow::Error, place: &Place, args: UpArgs) -> anyhow::Error {
+pub(crate) fn restart_if_asked(error: anyhow::Error, place: &Place, args: UpArgs) -> anyhow::Error {
     if error.is::<Resumed>() || error.is::<Rekeyed>() {
         tell(Milestone::Step(error.to_string()));
     } else if error.is::<Renamed>() || error.is::<Respelled>() {
@@ -371,7 +371,7 @@ pub fn restart_if_asked(error: anyhow::Error, place: &Place, args: UpArgs) -> an
 }
 
 /// Shows how the start goes on: what a person is to type or to read on standard output, the rest on standard error.
-pub fn tell(milestone: Milestone) {
+pub(super) fn tell(milestone: Milestone) {
     let aside = |line: &str| {
         // Nobody may be reading any more, which is no reason for a daemon to stop.
         let _ = writeln!(std::io::stderr(), "{line}");

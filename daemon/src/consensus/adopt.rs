@@ -40,7 +40,7 @@ const LET_WRITE: Duration = Duration::from_millis(1);
 const TOMBSTONE_EVERY: Duration = Duration::from_secs(10);
 
 /// The API's access to the documents.
-pub struct OfflineDocuments {
+pub(crate) struct OfflineDocuments {
     intent: Intent,
     keeper: Keeper,
     view: View,
@@ -51,7 +51,7 @@ pub struct OfflineDocuments {
 
 impl OfflineDocuments {
     /// `hurry` is notified when a request waits for a committed change: see [`apply_forever`].
-    pub fn new(
+    pub(crate) fn new(
         intent: Intent,
         keeper: Keeper,
         view: View,
@@ -158,7 +158,7 @@ impl Documents for OfflineDocuments {
 
 /// Applies the changes of committed writes to this node's documents, until the view ends. `hurry` flushes the current batch at
 /// once.
-pub async fn apply_forever(view: View, intent: Intent, hurry: Arc<Notify>) {
+pub(crate) async fn apply_forever(view: View, intent: Intent, hurry: Arc<Notify>) {
     let mut revisions = view.subscribe();
     // From the oldest change that is still known: after a crash some may be committed and in no document yet.
     let mut seen = Seen { revision: Revision::default(), ..view.seen() };
@@ -204,7 +204,7 @@ async fn keep_batch(intent: &Intent, batch: Vec<(String, Vec<u8>)>) {
 }
 
 /// Compacts the documents of deleted objects every hour.
-pub async fn compact_forever(intent: Intent) {
+pub(crate) async fn compact_forever(intent: Intent) {
     let mut hours = tokio::time::interval(COMPACT_EVERY);
     loop {
         hours.tick().await;
@@ -218,7 +218,7 @@ pub async fn compact_forever(intent: Intent) {
 }
 
 /// Commits the writes that were stored without quorum, while this node leads. Unknown pods wait while `paused` is true: they may have finished elsewhere.
-pub async fn adopt_forever(
+pub(crate) async fn adopt_forever(
     view: View,
     intent: Intent,
     propose: Arc<dyn Propose>,

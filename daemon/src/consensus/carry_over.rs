@@ -52,7 +52,7 @@ pub(super) struct CarryOver {
 
 impl CarryOver {
     /// Queues the replicas that an earlier run left in `dir`.
-    pub fn open(dir: PathBuf) -> anyhow::Result<Self> {
+    pub(super) fn open(dir: PathBuf) -> anyhow::Result<Self> {
         let mut queue = Queue::default();
         let failed = || format!("cannot list the data directory {}", dir.display());
         for entry in std::fs::read_dir(&dir).with_context(failed)? {
@@ -64,18 +64,18 @@ impl CarryOver {
         Ok(Self { dir, queue: watch::Sender::new(queue) })
     }
 
-    pub fn is_pending(&self) -> bool {
+    pub(super) fn is_pending(&self) -> bool {
         !self.queue.borrow().replicas.is_empty()
     }
 
     /// Whether controllers and this node's agent should wait for a merge.
-    pub fn is_blocking(&self) -> bool {
+    pub(super) fn is_blocking(&self) -> bool {
         let queue = self.queue.borrow();
         !queue.replicas.is_empty() && !queue.overdue
     }
 
     /// Writes a replica to disk and queues it. Nothing may write to `view` meanwhile.
-    pub async fn save(&self, view: View) {
+    pub(super) async fn save(&self, view: View) {
         let Some(lineage) = view.read(|store| store.lineage().cloned()) else { return };
         let path = self.dir.join(format!("unmerged-{}-{}.{EXTENSION}", lineage.epoch, view.revision()));
         if self.queue.borrow().replicas.iter().any(|replica| replica.path == path) {
@@ -134,7 +134,7 @@ pub(super) struct Merger {
 }
 
 impl Merger {
-    pub async fn run(self) {
+    pub(super) async fn run(self) {
         let queue = &self.carry_over.queue;
         loop {
             let next = queue

@@ -30,11 +30,11 @@ pub(super) struct Tell {
 }
 
 impl Tell {
-    pub fn new(me: PeerId, view: View, notes: mpsc::Sender<Note>) -> Self {
+    pub(super) fn new(me: PeerId, view: View, notes: mpsc::Sender<Note>) -> Self {
         Self { me, view, notes }
     }
 
-    pub fn begun(&self, begun: &Begun) {
+    pub(super) fn begun(&self, begun: &Begun) {
         let names = self.names();
         let Some(me) = names.get(&self.me.to_string()) else { return };
         let missing = match begun.missing.len() {
@@ -47,7 +47,7 @@ impl Tell {
     }
 
     /// An election, a loss of quorum or a new epoch: one line in this node's log, and an Event about it.
-    pub fn outage(&self, reason: &'static str, message: String) {
+    pub(super) fn outage(&self, reason: &'static str, message: String) {
         tracing::warn!("{message}");
         if let Some(me) = self.names().get(&self.me.to_string()) {
             self.note(Note::warning(&about(me), SOURCE, reason, message));
@@ -55,7 +55,7 @@ impl Tell {
     }
 
     /// Reports a change of the voter set.
-    pub fn voters(&self, before: &BTreeSet<String>, after: &BTreeSet<String>, why: &str) {
+    pub(super) fn voters(&self, before: &BTreeSet<String>, after: &BTreeSet<String>, why: &str) {
         let names = self.names();
         let why = names.iter().fold(why.to_owned(), |why, (peer, name)| why.replace(peer.as_str(), name));
         let message = format!(
@@ -71,7 +71,7 @@ impl Tell {
     }
 
     /// Reports a change of the member list on the leader's Node, since removed members may have none.
-    pub fn roster(&self, why: &str) {
+    pub(super) fn roster(&self, why: &str) {
         if let Some(me) = self.names().get(&self.me.to_string()) {
             self.note(Note::normal(&about(me), SOURCE, "RosterChanged", why));
         }

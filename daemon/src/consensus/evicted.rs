@@ -22,7 +22,11 @@ const BRING_AGAIN: Duration = Duration::from_secs(2);
 /// Refuses the peers that the replica lists as evicted, if it is of this node's group, until the view ends. A node that joins
 /// another group applies that group's list, or it might refuse the leader, and reports the rest ([`bring_forever`]). It never
 /// refuses itself: see [`until_evicted`].
-pub async fn refuse_forever(view: View, transport: Transport, mut status: watch::Receiver<ConsensusStatus>) {
+pub(crate) async fn refuse_forever(
+    view: View,
+    transport: Transport,
+    mut status: watch::Receiver<ConsensusStatus>,
+) {
     let mut roster = view.subscribe_to(&Roster::key());
     let mut read = None;
     loop {
@@ -98,7 +102,7 @@ impl Known {
 /// `path`: the file that keeps them across restarts.
 ///
 /// Separately bootstrapped groups decide independently. A group's evictions must survive its merge into another.
-pub async fn bring_forever(
+pub(crate) async fn bring_forever(
     view: View,
     propose: Arc<dyn Propose>,
     members: watch::Receiver<Arc<Vec<Member>>>,
@@ -170,7 +174,7 @@ pub async fn bring_forever(
 }
 
 /// Returns when this node has been evicted, with the reason to tell its owner.
-pub async fn until_evicted(
+pub(crate) async fn until_evicted(
     view: View,
     transport: Transport,
     mut status: watch::Receiver<ConsensusStatus>,

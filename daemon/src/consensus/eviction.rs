@@ -11,14 +11,14 @@ use std::str::FromStr;
 
 /// The writes and Events of an eviction.
 #[derive(Debug)]
-pub struct Eviction {
+pub(crate) struct Eviction {
     pub txn: Txn,
     pub events: Vec<Note>,
 }
 
 /// Why an eviction is refused, for users.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotNow {
+pub(crate) enum NotNow {
     #[error("{0}")]
     DoesNotAct(String),
     #[error("{0}")]
@@ -30,7 +30,7 @@ impl Eviction {
     ///
     /// # Errors
     /// If the cluster has no quorum, or would have none without the node.
-    pub fn of(
+    pub(crate) fn of(
         store: &Store,
         consensus: &ConsensusStatus,
         members: &[Member],
@@ -53,7 +53,7 @@ impl Eviction {
 }
 
 /// Stores an eviction's Events, from this `node`. A failure loses nothing: the member list records the eviction too.
-pub async fn tell(view: &View, propose: &dyn Propose, events: &[Note], node: &str) {
+pub(crate) async fn tell(view: &View, propose: &dyn Propose, events: &[Note], node: &str) {
     let now = gaggle_base::now();
     for txn in view.read(|store| notes::record(store, events, &now, node)) {
         if let Err(error) = propose.propose(txn).await {
@@ -66,7 +66,7 @@ pub async fn tell(view: &View, propose: &dyn Propose, events: &[Note], node: &st
 ///
 /// # Errors
 /// If the cluster has no quorum.
-pub fn acts(consensus: &ConsensusStatus) -> Result<(), NotNow> {
+pub(crate) fn acts(consensus: &ConsensusStatus) -> Result<(), NotNow> {
     if consensus.quorum && consensus.current {
         return Ok(());
     }

@@ -32,16 +32,16 @@ const STILL_A_HOST: &str = "this node cannot be a guest, because it still counts
                             with `gaggle reset`";
 
 #[derive(Clone)]
-pub struct ConsensusConfig {
+pub(crate) struct ConsensusConfig {
     /// Where the Raft log and snapshots are kept.
     pub raft: PathBuf,
     /// Where a non-voter keeps its replica. Unmerged replicas are kept in the same directory.
     pub view: PathBuf,
     /// Where this node stores its promises.
-    pub promise_file: PathBuf,
+    pub(crate) promise_file: PathBuf,
     pub kind: NodeKind,
     /// If set, the nodes present continue on their own after this long without a majority.
-    pub autonomy: Option<Duration>,
+    pub(crate) autonomy: Option<Duration>,
     /// The largest voter set; the leader's value applies.
     pub voters: usize,
     /// Receives changes of the group and its voter set, to be stored as Events.
@@ -50,7 +50,7 @@ pub struct ConsensusConfig {
 
 /// What [`Consensus::leave`] waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LeaveProgress {
+pub(crate) enum LeaveProgress {
     /// The group has no other host, so it stays on this disk.
     Last,
     /// Still a voter.
@@ -62,7 +62,7 @@ pub enum LeaveProgress {
 
 /// The handle on the shell.
 #[derive(Clone)]
-pub struct Consensus {
+pub(crate) struct Consensus {
     pub status: watch::Receiver<ConsensusStatus>,
     /// `Some` while this node is the active leader.
     pub lead: watch::Receiver<Option<Lead>>,
@@ -70,7 +70,7 @@ pub struct Consensus {
     pub led: watch::Receiver<u64>,
     /// True while this node leads and waits for results from other nodes. Nothing may be started or
     /// garbage-collected then.
-    pub paused: watch::Receiver<bool>,
+    pub(crate) paused: watch::Receiver<bool>,
     pub(crate) kind: NodeKind,
     carry_over: CarryOver,
     leading: watch::Receiver<Leading>,
@@ -102,7 +102,7 @@ pub(super) struct Stop {
 
 impl Consensus {
     /// Loads the stored state and starts looking for peers. To be run on the consensus runtime.
-    pub async fn start(
+    pub(crate) async fn start(
         runtimes: Runtimes,
         config: ConsensusConfig,
         transport: Transport,
@@ -237,7 +237,7 @@ impl Consensus {
 
     /// Whether this node holds results that the view may lack. Local data that the view does not refer to
     /// must not be deleted then.
-    pub fn has_unmerged_results(&self) -> bool {
+    pub(crate) fn has_unmerged_results(&self) -> bool {
         self.carry_over.is_pending()
     }
 
@@ -251,7 +251,7 @@ impl Consensus {
     }
 
     /// The peers whose leases this node holds while it leads.
-    pub fn held(&self) -> Arc<BTreeSet<String>> {
+    pub(crate) fn held(&self) -> Arc<BTreeSet<String>> {
         self.leading.borrow().held.clone()
     }
 
@@ -264,7 +264,7 @@ impl Consensus {
     ///
     /// # Errors
     /// A message that says why not, and what to do.
-    pub async fn recover(&self) -> Result<String, String> {
+    pub(crate) async fn recover(&self) -> Result<String, String> {
         if self.kind == NodeKind::Guest {
             return Err("a guest cannot recover the cluster: run `gaggle recover` on a host".into());
         }
@@ -285,7 +285,7 @@ impl Consensus {
     }
 
     /// The progress of a leave, once this node's metadata says that it is leaving.
-    pub fn leave_progress(&self, node: &str) -> LeaveProgress {
+    pub(crate) fn leave_progress(&self, node: &str) -> LeaveProgress {
         let status = self.status.borrow().clone();
         if self.other_hosts().is_empty() {
             return LeaveProgress::Last;
@@ -354,13 +354,13 @@ impl Consensus {
     }
 
     /// Stops the local Raft instance. `forget` also deletes its files (the node has left, or joins another cluster).
-    pub async fn stop(&self, forget: bool) {
+    pub(crate) async fn stop(&self, forget: bool) {
         self.stop_keeping(if forget { Keep::Nothing } else { Keep::Everything }).await;
     }
 
     /// Stops a node that no longer counts toward quorum. It keeps its replica, so that it never starts
     /// an empty group when it returns.
-    pub async fn retire(&self) {
+    pub(crate) async fn retire(&self) {
         self.stop_keeping(Keep::Replica).await;
     }
 

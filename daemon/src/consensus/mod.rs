@@ -11,7 +11,7 @@ mod clones;
 mod erasure;
 mod events;
 mod evicted;
-pub mod eviction;
+pub(crate) mod eviction;
 mod follow;
 mod handle;
 mod lease;
@@ -30,17 +30,18 @@ mod sync;
 mod threads;
 
 pub(crate) use adopt::uncommitted;
-pub use adopt::{OfflineDocuments, adopt_forever, apply_forever, compact_forever};
+pub(crate) use adopt::{OfflineDocuments, adopt_forever, apply_forever, compact_forever};
 pub(crate) use clones::until_cloned;
 pub(crate) use erasure::{restate_forever, rewrite_forever};
-pub use evicted::{bring_forever, refuse_forever, until_evicted};
-pub use handle::{Consensus, ConsensusConfig, LeaveProgress};
-pub use propose::ToLeader;
+pub(crate) use evicted::{bring_forever, refuse_forever, until_evicted};
+pub(crate) use handle::LeaveProgress;
+pub(crate) use handle::{Consensus, ConsensusConfig};
+pub(crate) use propose::ToLeader;
 pub(crate) use reports::starting_peers;
-pub use reports::{images_by_node, node_reports};
+pub(crate) use reports::{images_by_node, node_reports};
 pub(crate) use restarts::{RESTARTING, Restarts};
 pub(crate) use shell::is_guest;
-pub use sync::exchange;
+pub(crate) use sync::exchange;
 pub(crate) use threads::{Runtimes, Threads};
 
 use crate::node::options::NodeKind;
@@ -55,7 +56,7 @@ const INTENT: &str = "/gaggle/intent/1";
 /// A node's role in its group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Part {
+pub(crate) enum Part {
     Leader,
     Voter,
     #[default]
@@ -64,7 +65,7 @@ pub enum Part {
 
 /// This node's knowledge of the group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ConsensusStatus {
+pub(crate) struct ConsensusStatus {
     /// Empty while no group is known.
     pub group: String,
     pub epoch: u64,
@@ -78,7 +79,7 @@ pub struct ConsensusStatus {
     pub there: usize,
     pub roster: usize,
     /// A majority of members is connected and in this group, though perhaps slow: there is or soon will be an active leader.
-    pub gathered: bool,
+    pub(crate) gathered: bool,
     /// The view is following the group now, and this node's earlier results are merged into it. Otherwise
     /// what it shows may be old.
     pub current: bool,

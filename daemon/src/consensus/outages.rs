@@ -35,14 +35,14 @@ pub(super) enum Loss {
 
 impl Report {
     /// The reason of its Event.
-    pub fn reason(&self) -> &'static str {
+    pub(super) fn reason(&self) -> &'static str {
         match self {
             Self::Elected { .. } => "LeaderElected",
             Self::QuorumLost { .. } => "QuorumLost",
         }
     }
 
-    pub fn describe(&self, leader: String, name: impl Fn(PeerId) -> String) -> String {
+    pub(super) fn describe(&self, leader: String, name: impl Fn(PeerId) -> String) -> String {
         match self {
             Self::Elected { term, previous, cause } => {
                 let cause = match cause {
@@ -95,13 +95,13 @@ pub(super) struct Outages {
 }
 
 impl Outages {
-    pub fn new(me: PeerId) -> Self {
+    pub(super) fn new(me: PeerId) -> Self {
         Self { me, led: None, current: None, elections: Vec::new(), won_at: None }
     }
 
     /// Returns what this node is to report, as the one that led afterwards. `is_together`: more than half of the members
     /// are alive and connected.
-    pub fn observe(
+    pub(super) fn observe(
         &mut self,
         status: &ConsensusStatus,
         is_together: bool,

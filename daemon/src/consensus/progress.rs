@@ -25,7 +25,7 @@ pub(crate) struct Progress(Vec<(&'static str, Arc<AtomicU32>)>);
 
 impl Progress {
     /// Its tasks end with their runtimes.
-    pub fn watch(observer: &Handle, runtimes: [(&'static str, &Handle); 3]) -> Self {
+    pub(crate) fn watch(observer: &Handle, runtimes: [(&'static str, &Handle); 3]) -> Self {
         let counters = runtimes.into_iter().map(|(name, runtime)| {
             let points = Arc::new(AtomicU32::new(0));
             let counter = points.clone();
@@ -39,7 +39,7 @@ impl Progress {
         progress
     }
 
-    pub fn is_stuck(&self) -> bool {
+    pub(crate) fn is_stuck(&self) -> bool {
         self.worst() >= STUCK
     }
 

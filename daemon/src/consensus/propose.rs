@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// The largest request: one object of the largest accepted body and its document change, plus other waiting transactions.
-pub const REQUEST_LIMIT: usize = 16 << 20;
+pub(crate) const REQUEST_LIMIT: usize = 16 << 20;
 /// The most transactions of one request.
 const REQUEST_TXNS: usize = 256;
 /// The largest answer.
@@ -57,7 +57,7 @@ pub(super) enum Answer {
 }
 
 /// Sends transactions to the current leader.
-pub struct ToLeader {
+pub(crate) struct ToLeader {
     me: PeerId,
     view: View,
     courier: Courier,

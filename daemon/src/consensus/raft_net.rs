@@ -30,7 +30,7 @@ pub(super) struct RaftNetwork {
 }
 
 impl RaftNetwork {
-    pub fn new(transport: Transport, runtimes: Runtimes) -> Self {
+    pub(super) fn new(transport: Transport, runtimes: Runtimes) -> Self {
         Self { rpc: Rpc::new(transport, RAFT, FRAME_LIMIT), runtimes }
     }
 }

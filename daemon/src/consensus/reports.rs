@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// One report for each member that has published its metadata. `held`: the peers whose leases the leader holds; their pods keep
 /// running, whatever gossip says.
-pub fn node_reports(members: &[Member], group: &str, held: &BTreeSet<String>) -> Vec<NodeReport> {
+pub(crate) fn node_reports(members: &[Member], group: &str, held: &BTreeSet<String>) -> Vec<NodeReport> {
     let reports = members.iter().filter_map(|member| {
         let node = member.node.as_ref()?;
         // A member of another group is not schedulable until the groups merge.
@@ -56,7 +56,7 @@ pub(crate) fn starting_peers(members: &[Member]) -> BTreeSet<String> {
 }
 
 /// Which images each node, by name, says it holds.
-pub fn images_by_node(members: &[Member]) -> BTreeMap<String, BTreeSet<String>> {
+pub(crate) fn images_by_node(members: &[Member]) -> BTreeMap<String, BTreeSet<String>> {
     let alive = members.iter().filter(|member| member.alive);
     alive
         .filter_map(|member| {

@@ -11,7 +11,7 @@ const RETURNING: Duration = Duration::from_secs(4);
 const MAX_RETURNING: Duration = Duration::from_secs(20);
 
 /// How long a node counts as dead, given how long ago it died and the others arrived.
-pub fn dead_for(died_ago: Duration, arrivals_ago: impl IntoIterator<Item = Duration>) -> Duration {
+pub(crate) fn dead_for(died_ago: Duration, arrivals_ago: impl IntoIterator<Item = Duration>) -> Duration {
     let since_death = arrivals_ago.into_iter().filter(|arrived_ago| *arrived_ago < died_ago);
     match since_death.min() {
         None => died_ago,

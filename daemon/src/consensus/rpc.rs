@@ -19,7 +19,7 @@ const ABANDONED_PER_PEER: usize = 16;
 const SERVED: usize = 256;
 
 #[derive(Debug, thiserror::Error)]
-pub enum RpcError {
+pub(super) enum RpcError {
     /// The request never left: it is safe to try elsewhere.
     #[error("cannot reach {peer}: {why}")]
     NotSent { peer: PeerId, why: String },
@@ -30,7 +30,7 @@ pub enum RpcError {
 
 /// The client of one protocol. Cheap to clone.
 #[derive(Clone)]
-pub struct Rpc {
+pub(super) struct Rpc {
     transport: Transport,
     protocol: &'static str,
     limit: usize,
@@ -51,7 +51,7 @@ impl Default for Peer {
 
 impl Rpc {
     /// `limit`: the largest answer taken, in bytes.
-    pub fn new(transport: Transport, protocol: &'static str, limit: usize) -> Self {
+    pub(super) fn new(transport: Transport, protocol: &'static str, limit: usize) -> Self {
         Self { transport, protocol, limit, peers: Arc::default() }
     }
 
@@ -60,7 +60,7 @@ impl Rpc {
     /// A dropped call continues until its answer or `deadline`, so that its stream can be reused. Otherwise, on a network slower
     /// than the caller's timeout, each call would have to open a new stream, which is slower still. A request that is unsent when
     /// the call is dropped stays unsent.
-    pub async fn call(
+    pub(super) async fn call(
         &self,
         peer: PeerId,
         request: Vec<u8>,
@@ -138,7 +138,7 @@ impl Rpc {
     }
 
     /// Drops the kept streams of peers that are no longer connected.
-    pub fn forget_all_but(&self, connected: impl Fn(&PeerId) -> bool) {
+    pub(crate) fn forget_all_but(&self, connected: impl Fn(&PeerId) -> bool) {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner).retain(|peer, _| connected(peer));
     }
 }
@@ -181,7 +181,7 @@ impl Drop for Waiting<'_> {
 }
 
 /// Answers requests of one protocol until the transport ends. `limit`: the largest request taken, in bytes.
-pub async fn serve<H, F>(mut acceptor: Acceptor, limit: usize, handler: H)
+pub(super) async fn serve<H, F>(mut acceptor: Acceptor, limit: usize, handler: H)
 where
     H: Fn(PeerId, Vec<u8>) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Vec<u8>> + Send,

@@ -53,7 +53,7 @@ impl Peers for ConnectedPeers {
 }
 
 /// Returns a keeper for offline writes, and the anti-entropy loop to run until the transport ends.
-pub fn exchange(transport: Transport, intent: Intent) -> (Keeper, impl Future<Output = ()> + Send) {
+pub(crate) fn exchange(transport: Transport, intent: Intent) -> (Keeper, impl Future<Output = ()> + Send) {
     let peers = Arc::new(ConnectedPeers::new(transport.clone()));
     let (keeper, syncer) = Syncer::new(intent.clone(), peers, COMPARE_EVERY);
     let run = async move {

@@ -36,7 +36,7 @@ pub(crate) struct Threads {
 
 impl Threads {
     /// The caller's runtime is the main one.
-    pub fn start() -> io::Result<Self> {
+    pub(crate) fn start() -> io::Result<Self> {
         let (gossip, stop_gossip) = start_thread("gossip", GOSSIP_NICE)?;
         let (raft, stop_raft) = start_thread("raft", RAFT_NICE)?;
         let (consensus, stop_consensus) = start_thread("consensus", CONSENSUS_NICE)?;

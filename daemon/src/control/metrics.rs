@@ -3,7 +3,7 @@
 use crate::consensus::{ConsensusStatus, Part};
 use gaggle_model::format::exposition::Page;
 
-pub fn measure(consensus: &ConsensusStatus, page: &mut Page) {
+pub(crate) fn measure(consensus: &ConsensusStatus, page: &mut Page) {
     for (name, help, value) in [
         (
             "gaggle_flock_quorum",

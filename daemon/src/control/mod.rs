@@ -15,10 +15,10 @@ mod status;
 pub(crate) mod totals;
 
 pub(crate) use leaving::refuse_writes;
-pub use metrics::measure;
+pub(crate) use metrics::measure;
 pub(crate) use owner_only::owner_only;
 pub(crate) use peers::peer_routes;
-pub use status::{NodeStatus, StatusReport};
+pub(crate) use status::{NodeStatus, StatusReport};
 
 use crate::consensus::{Consensus, ConsensusStatus};
 use axum::body::{Body, Bytes};
@@ -44,19 +44,19 @@ const IMAGES: &str = "/gaggle/v1/images";
 const PROGRESS_LINES: usize = 64;
 
 /// What a line begins with that says why the node could not leave properly.
-pub const LEAVE_FAILED: &str = "error: ";
+pub(crate) const LEAVE_FAILED: &str = "error: ";
 
 /// The last line of a node that has left and keeps nothing.
 pub(crate) const ERASED: &str =
     "erased this node's keys and data; rejoining needs the passphrase or an invitation";
 
 /// Somebody asked this node to leave, and reads what happens.
-pub struct LeaveRequest {
+pub(crate) struct LeaveRequest {
     pub progress: mpsc::Sender<String>,
 }
 
 #[derive(Clone)]
-pub struct ControlState {
+pub(crate) struct ControlState {
     pub cluster: String,
     /// This node's name.
     pub node: String,
@@ -70,7 +70,7 @@ pub struct ControlState {
 }
 
 /// The routes, to be put behind the API's authentication.
-pub fn routes(state: ControlState) -> Router {
+pub(crate) fn routes(state: ControlState) -> Router {
     Router::new()
         .route("/gaggle/v1/status", get(status))
         .route(gaggle_base::paths::CLUSTER_UID, get(cluster_uid))

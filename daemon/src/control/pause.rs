@@ -21,7 +21,7 @@ pub(crate) struct PauseState {
 }
 
 impl PauseState {
-    pub fn load(node: String, file: PathBuf) -> Self {
+    pub(crate) fn load(node: String, file: PathBuf) -> Self {
         Self { node, pause: watch::Sender::new(Pause::load(&file)), file }
     }
 }

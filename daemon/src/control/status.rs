@@ -15,7 +15,7 @@ const OFF: &str = "off";
 
 /// Where the cluster stands, as this desktop sees it. Scripts may rely on these fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct StatusReport {
+pub(crate) struct StatusReport {
     /// Public name of the cluster, derived from its passphrase.
     pub cluster: String,
     /// The Raft group; empty while none is known.
@@ -40,7 +40,7 @@ pub struct StatusReport {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct NodeStatus {
+pub(crate) struct NodeStatus {
     pub name: String,
     /// The peer id.
     pub id: String,
@@ -50,15 +50,15 @@ pub struct NodeStatus {
     pub role: String,
     pub revision: u64,
     #[serde(default)]
-    pub problem: String,
+    pub(crate) problem: String,
     #[serde(default)]
     pub pods: usize,
     /// `null` where it has no battery.
     #[serde(default)]
-    pub on_battery: Option<bool>,
+    pub(crate) on_battery: Option<bool>,
     /// Its owner is using it; `null` where that cannot be told.
     #[serde(default)]
-    pub owner_active: Option<bool>,
+    pub(crate) owner_active: Option<bool>,
 }
 
 /// What a node offers to pods, and how many it has.

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 const LINE_BYTES: usize = 64;
 
 /// One guard's claim.
-pub struct Duty {
+pub(crate) struct Duty {
     file: PathBuf,
     owner: String,
     line: String,
@@ -19,7 +19,7 @@ pub struct Duty {
 impl Duty {
     /// Takes over. A claim that cannot be written takes nothing over: then both guards do their work, and the older one
     /// ends by itself.
-    pub fn take(file: PathBuf, cluster: &str, node: &str) -> (Self, io::Result<()>) {
+    pub(super) fn take(file: PathBuf, cluster: &str, node: &str) -> (Self, io::Result<()>) {
         let digest = Sha256::digest(format!("{cluster}\0{node}"));
         let owner: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
         let line = format!("{owner} {} {}", std::process::id(), boottime_ms());
@@ -37,7 +37,7 @@ impl Duty {
 
     /// Whether another guard of the same containers has taken over. One of other containers (the desktop goes by another
     /// name now) guards nothing of this one's.
-    pub fn is_over(&self) -> bool {
+    pub(super) fn is_over(&self) -> bool {
         let found = std::fs::read_to_string(&self.file).unwrap_or_default();
         let found = found.trim();
         found != self.line && found.split(' ').next() == Some(self.owner.as_str())

@@ -22,7 +22,7 @@ const LASTED: Duration = Duration::from_secs(60);
 const KEPT_VARIABLES: [&str; 1] = [gaggle_base::LOG_VARIABLE];
 
 /// The daemon's guard.
-pub struct Guard {
+pub(crate) struct Guard {
     feed: mpsc::Sender<Feed>,
     farewell: oneshot::Sender<()>,
     task: JoinHandle<()>,
@@ -36,7 +36,7 @@ struct Feed {
 
 impl Guard {
     /// Starts it, and goes on starting it again whenever it ends. Until [`Guard::pass_on`] it goes by what was noted.
-    pub fn start(config: GuardConfig) -> Self {
+    pub(crate) fn start(config: GuardConfig) -> Self {
         let (feed, fed) = mpsc::channel(1);
         let (farewell, leaving) = oneshot::channel();
         let task = tokio::spawn(supervised("watchdog keeper", Keeper::new(config).run(fed, leaving)));
@@ -45,7 +45,7 @@ impl Guard {
 
     /// When an acting leader was last heard, for the agent: what comes out has been told to the guard before, so that
     /// the guard kills nothing that the agent starts because of it.
-    pub async fn pass_on(&self, heard: watch::Receiver<u64>) -> watch::Receiver<u64> {
+    pub(crate) async fn pass_on(&self, heard: watch::Receiver<u64>) -> watch::Receiver<u64> {
         let (passed, receiver) = watch::channel(*heard.borrow());
         // The task ends only with this handle.
         let _ = self.feed.send(Feed { heard, passed }).await;
@@ -53,7 +53,7 @@ impl Guard {
     }
 
     /// The agent has ended, and starts nothing more. The guard ends once nothing runs that it would have to kill.
-    pub async fn dismiss(self) {
+    pub(crate) async fn dismiss(self) {
         let _ = self.farewell.send(());
         let _ = self.task.await;
     }

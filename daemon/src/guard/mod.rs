@@ -15,17 +15,17 @@ mod pipe;
 mod process;
 mod watch;
 
-pub use keeper::Guard;
-pub use process::run;
+pub(crate) use keeper::Guard;
+pub(crate) use process::run;
 
 use std::path::{Path, PathBuf};
 
 /// Whose containers are guarded, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GuardConfig {
+pub(crate) struct GuardConfig {
     pub data_dir: PathBuf,
     /// As [`gaggle_agent::AgentConfig::docker_host`].
-    pub docker_host: String,
+    pub(crate) docker_host: String,
     pub cluster: String,
     pub node: String,
 }
@@ -42,6 +42,6 @@ impl GuardConfig {
 }
 
 /// Where the agent of a data directory keeps what it needs.
-pub fn agent_dir(data_dir: &Path) -> PathBuf {
+pub(crate) fn agent_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("pods")
 }

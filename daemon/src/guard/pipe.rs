@@ -16,21 +16,21 @@ const FAREWELL: u64 = u64::MAX;
 const AT_ONCE: usize = 64;
 
 /// Both ends. Neither blocks, and neither is inherited unless it is given on.
-pub fn pipe() -> io::Result<(OwnedFd, Teller)> {
+pub(crate) fn pipe() -> io::Result<(OwnedFd, Teller)> {
     let (reading, writing) = nix::unistd::pipe2(OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)?;
     Ok((reading, Teller(File::from(writing))))
 }
 
 /// The daemon's end.
-pub struct Teller(File);
+pub(crate) struct Teller(File);
 
 impl Teller {
     /// The agent heeds the hold, and a leader was heard at this moment (0: never).
-    pub fn heard(&mut self, moment_ms: u64) -> io::Result<()> {
+    pub(super) fn heard(&mut self, moment_ms: u64) -> io::Result<()> {
         self.tell(moment_ms.min(FAREWELL - 1))
     }
 
-    pub fn farewell(&mut self) -> io::Result<()> {
+    pub(super) fn farewell(&mut self) -> io::Result<()> {
         self.tell(FAREWELL)
     }
 
@@ -40,18 +40,18 @@ impl Teller {
 }
 
 /// The guard's end.
-pub struct Listener {
+pub(super) struct Listener {
     pipe: Receiver,
     open: bool,
 }
 
 impl Listener {
-    pub fn new(end: OwnedFd) -> io::Result<Self> {
+    pub(super) fn new(end: OwnedFd) -> io::Result<Self> {
         Ok(Self { pipe: Receiver::from_owned_fd(end)?, open: true })
     }
 
     /// Takes in what was told since the last time.
-    pub fn listen(&mut self, watch: &mut Watch) {
+    pub(super) fn listen(&mut self, watch: &mut Watch) {
         let mut buffer = [0; MESSAGE_BYTES * AT_ONCE];
         while self.open {
             match self.pipe.try_read(&mut buffer) {
@@ -75,7 +75,7 @@ impl Listener {
     }
 
     /// Waits until there is something to take in; for ever once the daemon has closed its end.
-    pub async fn told(&self) -> io::Result<()> {
+    pub(super) async fn told(&self) -> io::Result<()> {
         if !self.open {
             std::future::pending::<()>().await;
         }

@@ -24,7 +24,7 @@ const ORPHAN_LOOKS_EVERY_MS: u64 = 250;
 const NOT_FOR_US: [Signal; 3] = [Signal::SIGINT, Signal::SIGHUP, Signal::SIGQUIT];
 
 /// Guards until nothing is left to guard. Standard input is the daemon's pipe.
-pub fn run(config: &GuardConfig) -> anyhow::Result<()> {
+pub(crate) fn run(config: &GuardConfig) -> anyhow::Result<()> {
     let stdin = std::io::stdin();
     anyhow::ensure!(
         !stdin.is_terminal(),

@@ -6,7 +6,7 @@ use gaggle_sched::controller::identity::IDENTITY_HOLD;
 
 const HOLD_MS: u64 = IDENTITY_HOLD.as_millis() as u64;
 /// How much later than a living daemon the guard kills: its agent does so by itself, and reports what it did.
-pub const DAEMON_FIRST_MS: u64 = 1_000;
+pub(crate) const DAEMON_FIRST_MS: u64 = 1_000;
 /// How soon the engine is looked at again after something ran there, or it did not answer.
 const LOOK_AGAIN_MS: u64 = 500;
 /// The same once it has not answered, or not killed, for so long that it hardly will in time. An identity that cannot be
@@ -24,7 +24,7 @@ const GIVEN_UP_IN_HASTE_MS: u64 = 10_000;
 
 /// What has become of the daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Daemon {
+pub(crate) enum Daemon {
     /// It runs, but its agent does not yet: nobody else heeds the hold.
     Starting,
     Lives,
@@ -36,7 +36,7 @@ pub enum Daemon {
 
 /// What a look at the engine showed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Found {
+pub(super) enum Found {
     Nothing,
     Running,
     /// The engine did not answer.
@@ -45,7 +45,7 @@ pub enum Found {
 
 /// What is to be done next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub(super) enum Step {
     /// Nothing before this moment, as far as is known.
     Rest { until_ms: u64 },
     /// See whether identities run.
@@ -58,7 +58,7 @@ pub enum Step {
 
 /// What a guard knows.
 #[derive(Clone, Debug)]
-pub struct Watch {
+pub(super) struct Watch {
     heard_ms: u64,
     daemon: Daemon,
     /// Somebody waits for this guard's end.
@@ -74,7 +74,7 @@ pub struct Watch {
 
 impl Watch {
     /// `heard_ms`: when an acting leader was heard last, as far as the daemon before noted it; 0 for never.
-    pub fn new(heard_ms: u64) -> Self {
+    pub(super) fn new(heard_ms: u64) -> Self {
         let daemon = Daemon::Starting;
         Self {
             heard_ms,
@@ -88,7 +88,7 @@ impl Watch {
     }
 
     /// The daemon's agent heeds the hold, and a leader was heard at that moment.
-    pub fn heard(&mut self, moment_ms: u64) {
+    pub(super) fn heard(&mut self, moment_ms: u64) {
         if self.daemon == Daemon::Starting {
             self.turn(Daemon::Lives);
         }
@@ -99,12 +99,12 @@ impl Watch {
     }
 
     /// The daemon ends in order: it will start nothing more.
-    pub fn farewell(&mut self) {
+    pub(crate) fn farewell(&mut self) {
         self.turn(Daemon::Left);
     }
 
     /// The daemon's end of the pipe is closed.
-    pub fn closed(&mut self) {
+    pub(super) fn closed(&mut self) {
         if !self.is_orphan() {
             self.turn(Daemon::Died);
         }
@@ -112,22 +112,22 @@ impl Watch {
 
     /// A service manager wants all of the service to end, and may start nothing before it has: stragglers are left to the
     /// daemon that comes next.
-    pub fn hurry(&mut self) {
+    pub(crate) fn hurry(&mut self) {
         self.hurried = true;
     }
 
     /// Whether the daemon is gone.
-    pub fn is_orphan(&self) -> bool {
+    pub(crate) fn is_orphan(&self) -> bool {
         matches!(self.daemon, Daemon::Left | Daemon::Died)
     }
 
     /// Whether identities must not run.
-    pub fn is_over(&self, now_ms: u64) -> bool {
+    pub(super) fn is_over(&self, now_ms: u64) -> bool {
         now_ms >= self.due_ms()
     }
 
     /// What a look at `now_ms` showed.
-    pub fn looked(&mut self, now_ms: u64, found: Found) {
+    pub(crate) fn looked(&mut self, now_ms: u64, found: Found) {
         let since = |known: Option<u64>| Some(known.unwrap_or(now_ms));
         let defied = found == Found::Running && self.is_over(now_ms);
         self.defied_since_ms = if defied { since(self.defied_since_ms) } else { None };
@@ -145,7 +145,7 @@ impl Watch {
         self.look_at_ms = now_ms + if seldom { LOOK_SELDOM_MS } else { LOOK_AGAIN_MS };
     }
 
-    pub fn next(&self, now_ms: u64) -> Step {
+    pub(super) fn next(&self, now_ms: u64) -> Step {
         let lasts =
             |since: Option<u64>, ms: u64| since.is_some_and(|since| now_ms.saturating_sub(since) >= ms);
         let patience_ms = if self.hurried { GIVEN_UP_IN_HASTE_MS } else { GIVEN_UP_AFTER_MS };

@@ -23,19 +23,19 @@ const SERVED_AT_ONCE: usize = 8;
 const MAX_ATTEMPTS: usize = 10;
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-pub struct Host {
+pub(crate) struct Host {
     pub key: ClusterKey,
     pub kind: NodeKind,
     pub data_dir: PathBuf,
     pub view: View,
-    pub consensus: Consensus,
+    pub(crate) consensus: Consensus,
     /// Held while a use is counted.
     pub counting: Mutex<()>,
 }
 
 impl Host {
     /// Until the transport ends.
-    pub async fn serve(self, invitees: mpsc::Receiver<Invitee>) {
+    pub(crate) async fn serve(self, invitees: mpsc::Receiver<Invitee>) {
         let host = Arc::new(self);
         let served =
             ReceiverStream::new(invitees).map(|invitee| tokio::spawn(host.clone().serve_one(invitee)));

@@ -22,7 +22,7 @@ const NOBODY: &str = "no node answers. Name a host with --peer HOST, and open it
 
 /// Of the last invitation that this node was given.
 #[derive(Serialize, Deserialize)]
-pub struct Receipt {
+pub(crate) struct Receipt {
     code_hash: String,
     ticket: [u8; 16],
     is_redeemed: bool,
@@ -30,7 +30,7 @@ pub struct Receipt {
 }
 
 impl Receipt {
-    pub fn read(dir: &Path) -> Result<Option<Self>> {
+    pub(crate) fn read(dir: &Path) -> Result<Option<Self>> {
         let file = dir.join(FILE);
         let receipt = read_if_present(&file)?.map(|bytes| serde_json::from_slice(&bytes)).transpose();
         receipt.with_context(|| {
@@ -38,7 +38,7 @@ impl Receipt {
         })
     }
 
-    pub fn write(&self, dir: &Path) -> Result<()> {
+    pub(crate) fn write(&self, dir: &Path) -> Result<()> {
         write_atomically(&dir.join(FILE), &serde_json::to_vec(self)?)
     }
 }
@@ -48,7 +48,7 @@ fn hash(code: &InvitationCode) -> String {
 }
 
 /// The code that `--invitation` announces, which was given like a passphrase.
-pub fn given(options: &UpOptions) -> Result<Option<InvitationCode>, Usage> {
+pub(crate) fn given(options: &UpOptions) -> Result<Option<InvitationCode>, Usage> {
     if !options.has_invitation {
         return Ok(None);
     }
@@ -58,14 +58,14 @@ pub fn given(options: &UpOptions) -> Result<Option<InvitationCode>, Usage> {
 }
 
 /// Whether the node has joined with this code already.
-pub fn is_redeemed(dir: &Path, code: &InvitationCode) -> Result<bool> {
+pub(crate) fn is_redeemed(dir: &Path, code: &InvitationCode) -> Result<bool> {
     let receipt =
         Receipt::read(dir)?.filter(|receipt| receipt.is_redeemed && receipt.code_hash == hash(code));
     Ok(receipt.is_some() && peek_key(dir).is_some())
 }
 
 /// Waits until a host answers, and says why to `waiting`. The caller writes the receipt once it has stored the key.
-pub async fn fetch_key(
+pub(crate) async fn fetch_key(
     options: &UpOptions,
     code: &InvitationCode,
     waiting: impl Fn(&str),

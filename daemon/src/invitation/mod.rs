@@ -3,11 +3,12 @@
 //! `record` is what the cluster stores, `host` answers an invitee, and `invitee` asks and keeps the result.
 
 mod host;
-pub mod invitee;
+pub(crate) mod invitee;
 mod record;
 
-pub use host::Host;
-pub use record::{AccountTerms, COLLECTION, Invitation, Terms};
+pub(crate) use host::Host;
+pub(crate) use record::{AccountTerms, COLLECTION};
+pub(crate) use record::{Invitation, Terms};
 
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +28,7 @@ enum Answer {
 
 /// A guest's user, whose namespace has the same name.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Account {
+pub(crate) struct Account {
     pub name: String,
     pub token: String,
 }

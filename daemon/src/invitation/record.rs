@@ -7,40 +7,40 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-pub const COLLECTION: &str = "/api/v1/namespaces/kube-system/configmaps";
+pub(crate) const COLLECTION: &str = "/api/v1/namespaces/kube-system/configmaps";
 const NAME_PREFIX: &str = "gaggle-invitation-";
 
 /// The code is derived from these, so editing them only breaks it.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Terms {
+pub(crate) struct Terms {
     /// In seconds since 1970.
-    pub expires: i64,
-    pub uses: u16,
+    pub(crate) expires: i64,
+    pub(crate) uses: u16,
     /// `None` in an invitation for hosts.
-    pub account: Option<AccountTerms>,
+    pub(crate) account: Option<AccountTerms>,
     /// The ID of the key that it was made with.
     pub cluster: String,
     /// Keeps a revoked code from coming back with the same number and terms.
-    pub salt: u64,
+    pub(crate) salt: u64,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub struct AccountTerms {
+pub(crate) struct AccountTerms {
     pub limits: Limits,
     pub seconds: u64,
 }
 
-pub struct Invitation {
+pub(crate) struct Invitation {
     pub number: u16,
     pub terms: Terms,
     /// The terms as they are stored.
     text: String,
     /// The hashes of the tickets that have redeemed it, in order.
-    pub used: Vec<String>,
+    pub(crate) used: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unusable {
+pub(crate) enum Unusable {
     #[error("the invitation has expired: ask for a new one")]
     Expired,
     #[error("the invitation is used up: ask for a new one")]
@@ -52,47 +52,47 @@ pub enum Unusable {
 }
 
 impl Invitation {
-    pub fn new(number: u16, terms: Terms) -> Self {
+    pub(crate) fn new(number: u16, terms: Terms) -> Self {
         Self { number, text: json!(terms).to_string(), terms, used: Vec::new() }
     }
 
-    pub fn name(number: u16) -> String {
+    pub(crate) fn name(number: u16) -> String {
         format!("{NAME_PREFIX}{number:04}")
     }
 
-    pub fn key(number: u16) -> Key {
+    pub(crate) fn key(number: u16) -> Key {
         Key::of::<ConfigMap>("kube-system", &Self::name(number))
     }
 
     /// `None` for any other ConfigMap.
-    pub fn of(object: &Value) -> Option<Self> {
+    pub(crate) fn of(object: &Value) -> Option<Self> {
         let number = object["metadata"]["name"].as_str()?.strip_prefix(NAME_PREFIX)?.parse().ok()?;
         let text = object["data"]["terms"].as_str()?.to_owned();
         let used = object["data"]["used"].as_str().unwrap_or_default().lines().map(str::to_owned).collect();
         Some(Self { number, terms: serde_json::from_str(&text).ok()?, text, used })
     }
 
-    pub fn to_object(&self) -> Value {
+    pub(crate) fn to_object(&self) -> Value {
         let data = json!({"terms": self.text, "used": self.used.join("\n")});
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": Self::name(self.number)}, "data": data})
     }
 
     /// `None` if a rekey has ended it.
-    pub fn code(&self, key: &ClusterKey) -> Option<InvitationCode> {
+    pub(crate) fn code(&self, key: &ClusterKey) -> Option<InvitationCode> {
         (self.terms.cluster == key.cluster_id()).then(|| InvitationCode::derive(key, self.number, &self.text))
     }
 
-    pub fn has_expired(&self, now: i64) -> bool {
+    pub(crate) fn has_expired(&self, now: i64) -> bool {
         self.terms.expires <= now
     }
 
     /// The user and namespace of the guest with this place in [`Self::used`].
-    pub fn account_name(&self, index: usize) -> String {
+    pub(crate) fn account_name(&self, index: usize) -> String {
         format!("guest-{:04}-{}", self.number, index + 1)
     }
 
     /// Counts a use, unless this ticket has one. Returns its place in [`Self::used`].
-    pub fn redeem(&mut self, ticket: &str, is_guest: bool, now: i64) -> Result<usize, Unusable> {
+    pub(crate) fn redeem(&mut self, ticket: &str, is_guest: bool, now: i64) -> Result<usize, Unusable> {
         match (self.terms.account.is_some(), is_guest) {
             _ if self.has_expired(now) => return Err(Unusable::Expired),
             (true, false) => return Err(Unusable::ForGuests),

@@ -33,7 +33,7 @@ struct Belongs {
 /// What the node must not do again after a restart.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Remembered {
+pub(crate) struct Remembered {
     /// Addresses of peers, as the transport writes them.
     pub peers: Vec<String>,
     /// The name the node last ran under.
@@ -88,7 +88,7 @@ pub(crate) fn peek_remembered(dir: &Path) -> Remembered {
 }
 
 /// An open, locked data directory.
-pub struct DataDir {
+pub(crate) struct DataDir {
     path: PathBuf,
     // Held for as long as the daemon lives.
     _lock: Flock<File>,
@@ -96,7 +96,7 @@ pub struct DataDir {
 
 impl DataDir {
     /// Opens the directory, made if need be, readable by its owner alone.
-    pub fn open(path: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(path).with_context(|| {
             format!("making the data directory {} (another can be named with --data-dir)", path.display())
         })?;
@@ -117,12 +117,12 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 
     /// The key of the cluster that this directory belongs to, if it belongs to one.
-    pub fn cluster_key(&self) -> anyhow::Result<Option<ClusterKey>> {
+    pub(crate) fn cluster_key(&self) -> anyhow::Result<Option<ClusterKey>> {
         let Some(belongs) = self.belongs()? else { return Ok(None) };
         let path = self.path("cluster.key");
         let bytes = read_if_present(&path)?.with_context(|| {
@@ -147,7 +147,7 @@ impl DataDir {
 
     /// Makes the directory this cluster's, or says whose it already is. Of the two files that say so, one that is
     /// damaged is mended by the other.
-    pub fn belong_to(&self, key: &ClusterKey) -> anyhow::Result<()> {
+    pub(crate) fn belong_to(&self, key: &ClusterKey) -> anyhow::Result<()> {
         let cluster = key.cluster_id();
         let kept = fs::read(self.path("cluster.key")).is_ok_and(|kept| kept == key.as_bytes());
         let known = match self.belongs() {
@@ -191,11 +191,11 @@ impl DataDir {
         Ok(belongs)
     }
 
-    pub fn node_key(&self) -> anyhow::Result<NodeKey> {
+    pub(crate) fn node_key(&self) -> anyhow::Result<NodeKey> {
         Ok(NodeKey::load_or_create(&self.path("node.key"))?)
     }
 
-    pub fn remembered(&self) -> Remembered {
+    pub(crate) fn remembered(&self) -> Remembered {
         // Only a convenience: without it, peers are found as on the first day.
         self.read_json(REMEMBERED)
             .unwrap_or_else(|error| {
@@ -205,7 +205,7 @@ impl DataDir {
             .unwrap_or_default()
     }
 
-    pub fn remember(&self, remembered: &Remembered) -> anyhow::Result<()> {
+    pub(crate) fn remember(&self, remembered: &Remembered) -> anyhow::Result<()> {
         // A disk that sleeps is not woken up to be told what it knows.
         if matches!(self.read_json::<Remembered>(REMEMBERED), Ok(Some(known)) if known == *remembered) {
             return Ok(());
@@ -254,7 +254,7 @@ pub(crate) fn remove_if_present(file: &Path) -> anyhow::Result<()> {
 }
 
 /// Replaces a file, readable by its owner alone, so that a power cut leaves the old or the new one.
-pub fn write_atomically(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
+pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     let temporary = path.with_extension("new");
     let write = || -> std::io::Result<()> {
         let mut file =

@@ -55,17 +55,17 @@ fn is_form_of(known: &str, name: &str) -> bool {
 }
 
 /// Removes the cluster's state. Saved options stay.
-pub fn erase(dir: &DataDir) -> anyhow::Result<()> {
+pub(crate) fn erase(dir: &DataDir) -> anyhow::Result<()> {
     erase_except(dir, &[])
 }
 
 /// The same, but leaves these paths, which are relative to the directory.
-pub fn erase_except(dir: &DataDir, kept: &[PathBuf]) -> anyhow::Result<()> {
+pub(crate) fn erase_except(dir: &DataDir, kept: &[PathBuf]) -> anyhow::Result<()> {
     erase_listed(dir, STATE, kept)
 }
 
 /// Removes only these parts of the state.
-pub fn erase_parts(dir: &DataDir, parts: &[&str]) -> anyhow::Result<()> {
+pub(crate) fn erase_parts(dir: &DataDir, parts: &[&str]) -> anyhow::Result<()> {
     erase_listed(dir, parts, &[])
 }
 

@@ -28,25 +28,25 @@ fn read_key(file: &Path) -> anyhow::Result<Option<ClusterKey>> {
     Ok(Some(ClusterKey::from_bytes(bytes.try_into().ok().with_context(damaged)?)))
 }
 
-pub fn prepare(dir: &Path, key: &ClusterKey) -> anyhow::Result<()> {
+pub(crate) fn prepare(dir: &Path, key: &ClusterKey) -> anyhow::Result<()> {
     write_atomically(&dir.join(PREPARED), key.as_bytes())
 }
 
-pub fn prepared(dir: &Path) -> anyhow::Result<Option<ClusterKey>> {
+pub(crate) fn prepared(dir: &Path) -> anyhow::Result<Option<ClusterKey>> {
     read_key(&dir.join(PREPARED))
 }
 
 /// When this key was prepared, if it was.
-pub fn prepared_at(dir: &Path, key: &ClusterKey) -> Option<SystemTime> {
+pub(crate) fn prepared_at(dir: &Path, key: &ClusterKey) -> Option<SystemTime> {
     prepared(dir).ok()?.filter(|prepared| prepared == key)?;
     dir.join(PREPARED).metadata().ok()?.modified().ok()
 }
 
-pub fn commit(dir: &Path, key: &ClusterKey) -> anyhow::Result<()> {
+pub(crate) fn commit(dir: &Path, key: &ClusterKey) -> anyhow::Result<()> {
     write_atomically(&dir.join(COMMITTED), key.as_bytes())
 }
 
-pub fn committed(dir: &Path) -> anyhow::Result<Option<ClusterKey>> {
+pub(crate) fn committed(dir: &Path) -> anyhow::Result<Option<ClusterKey>> {
     read_key(&dir.join(COMMITTED))
 }
 
@@ -56,22 +56,22 @@ fn former_ids(dir: &Path) -> anyhow::Result<Vec<String>> {
 }
 
 /// Whether this node has had the key, and replaced it.
-pub fn is_former(dir: &Path, key: &ClusterKey) -> anyhow::Result<bool> {
+pub(crate) fn is_former(dir: &Path, key: &ClusterKey) -> anyhow::Result<bool> {
     Ok(former_ids(dir)?.contains(&key.cluster_id()))
 }
 
 /// What the node's containers and its cgroup are named after: the ID of its first key, so that they outlast a rekey.
-pub fn label(dir: &Path, key: &ClusterKey) -> anyhow::Result<String> {
+pub(crate) fn label(dir: &Path, key: &ClusterKey) -> anyhow::Result<String> {
     Ok(former_ids(dir)?.into_iter().next().unwrap_or_else(|| key.cluster_id()))
 }
 
 /// As [`label`], for a directory that a running daemon may have locked.
-pub fn peek_label(dir: &Path) -> Option<String> {
+pub(crate) fn peek_label(dir: &Path) -> Option<String> {
     label(dir, &peek_key(dir)?).ok()
 }
 
 /// Makes a committed key the node's own. Each step can be repeated. Returns what could not be renewed.
-pub fn apply_committed(dir: &DataDir) -> anyhow::Result<Option<anyhow::Error>> {
+pub(crate) fn apply_committed(dir: &DataDir) -> anyhow::Result<Option<anyhow::Error>> {
     let path = dir.path("");
     let Some(new) = committed(&path)? else { return Ok(None) };
     let mut unrenewed = None;

@@ -7,7 +7,12 @@ use base64::engine::general_purpose::STANDARD;
 use gaggle_api::tokens::AdminToken;
 
 /// A kubeconfig for `server` (`https://ADDRESS:PORT`). It holds the administrator's token: keep it as the passphrase.
-pub fn render(certificate: &ServerCertificate, admin: &AdminToken, server: &str, cluster: &str) -> String {
+pub(crate) fn render(
+    certificate: &ServerCertificate,
+    admin: &AdminToken,
+    server: &str,
+    cluster: &str,
+) -> String {
     for_user(certificate, (&format!("gaggle-{cluster}-admin"), admin.expose()), server, cluster, "")
 }
 

@@ -30,7 +30,7 @@ const FOR_REJOINING: [&str; 4] = ["cluster.json", "remembered.json", "former-key
 
 /// The volume data that only a stopped node may have.
 #[derive(Default)]
-pub struct LastData {
+pub(crate) struct LastData {
     /// For people.
     pub descriptions: Vec<String>,
     /// Relative to the data directory.
@@ -38,7 +38,7 @@ pub struct LastData {
 }
 
 impl LastData {
-    pub fn find(dir: &Path) -> Result<Self> {
+    pub(crate) fn find(dir: &Path) -> Result<Self> {
         let mut last = Self::default();
         let shared = match LastCopies::noted(&dir.join(STORAGE)) {
             Some(copies) if copies.is_empty() => None,
@@ -60,7 +60,7 @@ impl LastData {
 }
 
 /// Erases all but the last copies, which it returns. The marker stays for [`finish`].
-pub fn erase(dir: &DataDir) -> Result<LastData> {
+pub(crate) fn erase(dir: &DataDir) -> Result<LastData> {
     let last = LastData::find(&dir.path(""))?;
     let mut kept = last.paths.clone();
     kept.extend(FOR_REJOINING.iter().filter(|_| !last.paths.is_empty()).map(PathBuf::from));
@@ -80,7 +80,7 @@ fn erase_all_but(dir: &DataDir, mut kept: Vec<PathBuf>) -> Result<()> {
 }
 
 /// Repeats an [`erase`] that was interrupted, or during which the daemon's tasks may still have written.
-pub fn finish(path: &Path) -> Result<()> {
+pub(crate) fn finish(path: &Path) -> Result<()> {
     let marker = path.join(MARKER);
     if !marker.exists() {
         return Ok(());

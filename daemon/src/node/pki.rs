@@ -18,17 +18,17 @@ use std::net::IpAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// The name that every node's certificate carries; clients ask for it as `tls-server-name`.
-pub const SERVER_NAME: &str = "gaggle";
+pub(crate) const SERVER_NAME: &str = "gaggle";
 
 /// The cluster's certificate authority.
-pub struct Authority {
+pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
     certificate_pem: String,
 }
 
 impl Authority {
     /// The authority whose private key is this seed (32 bytes derived from the cluster's key).
-    pub fn from_seed(seed: &[u8; 32]) -> anyhow::Result<Self> {
+    pub(crate) fn from_seed(seed: &[u8; 32]) -> anyhow::Result<Self> {
         let secret = p256::SecretKey::from_slice(seed).context("deriving the certificate authority's key")?;
         let pem = secret.to_pkcs8_pem(LineEnding::LF).context("encoding the certificate authority's key")?;
         let key = KeyPair::from_pem(&pem).context("loading the certificate authority's key")?;
@@ -47,7 +47,7 @@ impl Authority {
         Self::from_seed(&key.derive("api authority"))
     }
 
-    pub fn certificate_pem(&self) -> &str {
+    pub(crate) fn certificate_pem(&self) -> &str {
         &self.certificate_pem
     }
 
@@ -105,7 +105,7 @@ fn name(common: &str) -> DistinguishedName {
 }
 
 /// The certificate that the API serves now. It is made anew when the node's addresses change.
-pub struct ServerCertificate {
+pub(crate) struct ServerCertificate {
     authority: Authority,
     host: String,
     current: RwLock<(Vec<IpAddr>, Arc<CertifiedKey>)>,
@@ -118,18 +118,18 @@ impl std::fmt::Debug for ServerCertificate {
 }
 
 impl ServerCertificate {
-    pub fn new(authority: Authority, host: &str, addresses: &[IpAddr]) -> anyhow::Result<Self> {
+    pub(crate) fn new(authority: Authority, host: &str, addresses: &[IpAddr]) -> anyhow::Result<Self> {
         let addresses = with_loopback(addresses);
         let certificate = Arc::new(authority.issue(host, &addresses)?);
         Ok(Self { authority, host: host.to_owned(), current: RwLock::new((addresses, certificate)) })
     }
 
-    pub fn authority(&self) -> &Authority {
+    pub(crate) fn authority(&self) -> &Authority {
         &self.authority
     }
 
     /// Makes a new certificate if these are other addresses than before.
-    pub fn set_addresses(&self, addresses: &[IpAddr]) -> anyhow::Result<()> {
+    pub(crate) fn set_addresses(&self, addresses: &[IpAddr]) -> anyhow::Result<()> {
         let addresses = with_loopback(addresses);
         if self.current.read().unwrap_or_else(PoisonError::into_inner).0 == addresses {
             return Ok(());
@@ -139,7 +139,7 @@ impl ServerCertificate {
         Ok(())
     }
 
-    pub fn tls_config(self: &Arc<Self>) -> Arc<rustls::ServerConfig> {
+    pub(crate) fn tls_config(self: &Arc<Self>) -> Arc<rustls::ServerConfig> {
         let mut config = rustls::ServerConfig::builder()
             .with_no_client_auth()
             .with_cert_resolver(Arc::clone(self) as Arc<_>);

@@ -20,7 +20,7 @@ const PROBES_AT_ONCE: usize = 32;
 
 /// `named` are the `--peer` options. `problems` gets the advice for a node whose peer has another key, and no notice
 /// that [stops](super::missed) this one.
-pub async fn watch_other_keys(
+pub(crate) async fn watch_other_keys(
     rekey: Rekey,
     named: Vec<String>,
     status: watch::Receiver<ConsensusStatus>,

@@ -15,12 +15,12 @@ use tokio::time::timeout;
 const ASK_AT_START_FOR: Duration = Duration::from_millis(300);
 const PROBES_AT_ONCE: usize = 64;
 
-pub const ADVICE: &str = "`gaggle rekey` has changed the cluster's passphrase without this node, so it serves nobody. \
+pub(crate) const ADVICE: &str = "`gaggle rekey` has changed the cluster's passphrase without this node, so it serves nobody. \
                           While another node is on, run `gaggle up --ask` or use an invitation, with --service \
                           for a service. `gaggle reset` erases this node instead";
 
 /// The notices of the node at `address`, if one of them says that `key` was replaced.
-pub async fn notices_at(address: SocketAddr, key: &ClusterKey) -> Option<Notices> {
+pub(crate) async fn notices_at(address: SocketAddr, key: &ClusterKey) -> Option<Notices> {
     let notices = Notices::parse(&fetch_rekey_notices(address).await.ok()?);
     notices.replaced_at(key).map(|_| notices)
 }
@@ -44,7 +44,7 @@ async fn learn_from(address: SocketAddr, dir: &Path, key: &ClusterKey) -> Option
 }
 
 /// Asks the known peers and the `named` ones, before the node serves anything.
-pub async fn is_left_out(dir: &Path, key: &ClusterKey, named: Vec<String>) -> bool {
+pub(crate) async fn is_left_out(dir: &Path, key: &ClusterKey, named: Vec<String>) -> bool {
     let places = [peek_remembered(dir).peers, named].concat();
     if places.is_empty() {
         return false;
@@ -55,7 +55,7 @@ pub async fn is_left_out(dir: &Path, key: &ClusterKey, named: Vec<String>) -> bo
 }
 
 /// Asks each node that turns out to have another key.
-pub async fn until_left_out(dir: PathBuf, transport: Transport) {
+pub(crate) async fn until_left_out(dir: PathBuf, transport: Transport) {
     let mut refusals = transport.refusals();
     refusals.mark_changed();
     while refusals.changed().await.is_ok() {

@@ -13,8 +13,8 @@ pub(crate) mod notices;
 mod plan;
 pub(crate) mod set_aside;
 
-pub use follow::watch_other_keys;
-pub use plan::{Plan, Recipient};
+pub(crate) use follow::watch_other_keys;
+pub(crate) use plan::{Plan, Recipient};
 
 use crate::node::datadir::peek_key;
 use crate::node::keys;
@@ -36,8 +36,8 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::{Mutex, Notify};
 use tokio::time::timeout;
 
-pub const PREPARE_PATH: &str = "/gaggle/v1/rekey/prepare";
-pub const COMMIT_PATH: &str = "/gaggle/v1/rekey/commit";
+pub(crate) const PREPARE_PATH: &str = "/gaggle/v1/rekey/prepare";
+pub(crate) const COMMIT_PATH: &str = "/gaggle/v1/rekey/commit";
 const PROTOCOL: &str = "/gaggle/rekey/1";
 const MAX_FRAME_BYTES: usize = 4096;
 const PREPARE_WITHIN: Duration = Duration::from_secs(20);
@@ -48,7 +48,7 @@ const SERVED_AT_ONCE: usize = 4;
 /// The daemon has stopped in order to start again with the new key.
 #[derive(Debug, thiserror::Error)]
 #[error("the cluster's passphrase was changed; restarting with the new key")]
-pub struct Rekeyed;
+pub(crate) struct Rekeyed;
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 enum Request {
@@ -71,7 +71,7 @@ fn commit_with_notice(dir: &Path, key: &ClusterKey) -> anyhow::Result<()> {
 
 /// One node's part in a rekey.
 #[derive(Clone)]
-pub struct Rekey {
+pub(crate) struct Rekey {
     dir: PathBuf,
     transport: Transport,
     /// Held while a key is written.
@@ -81,7 +81,7 @@ pub struct Rekey {
 
 impl Rekey {
     /// Also answers other nodes, until the transport ends.
-    pub fn start(dir: PathBuf, transport: Transport) -> Self {
+    pub(crate) fn start(dir: PathBuf, transport: Transport) -> Self {
         let rekey = Self { dir, transport, has_committed: Arc::default(), restart: Arc::default() };
         let server = rekey.clone();
         let serve = remote::serve(rekey.transport.clone(), PROTOCOL, SERVED_AT_ONCE, move |mut stream| {
@@ -101,12 +101,12 @@ impl Rekey {
     }
 
     /// Returns once the node has committed a key, and must restart.
-    pub async fn committed(&self) {
+    pub(crate) async fn committed(&self) {
         self.restart.notified().await;
     }
 
     /// They take no arguments, so a token alone cannot choose a key or its recipients.
-    pub fn routes(&self) -> Router {
+    pub(crate) fn routes(&self) -> Router {
         let answer = |done: anyhow::Result<()>| match done {
             Ok(()) => (StatusCode::OK, "{}".to_owned()),
             Err(error) => (StatusCode::CONFLICT, format!("{error:#}\n")),

@@ -27,42 +27,42 @@ fn verify(given: &Notice, key: &ClusterKey) -> Option<SystemTime> {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Notices(BTreeSet<Notice>);
+pub(crate) struct Notices(BTreeSet<Notice>);
 
 impl Notices {
-    pub fn parse(bytes: &[u8]) -> Self {
+    pub(crate) fn parse(bytes: &[u8]) -> Self {
         Self(bytes.as_chunks().0.iter().copied().collect())
     }
 
-    pub fn to_bytes(&self) -> Vec<u8> {
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
         self.0.iter().flatten().copied().collect()
     }
 
-    pub fn read(dir: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn read(dir: &Path) -> anyhow::Result<Self> {
         Ok(Self::parse(&read_if_present(&dir.join(FILE))?.unwrap_or_default()))
     }
 
     /// Changes those of a data directory.
-    pub fn update(dir: &Path, change: impl FnOnce(&mut Self)) -> anyhow::Result<()> {
+    pub(crate) fn update(dir: &Path, change: impl FnOnce(&mut Self)) -> anyhow::Result<()> {
         let mut notices = Self::read(dir)?;
         change(&mut notices);
         write_atomically(&dir.join(FILE), &notices.to_bytes())
     }
 
-    pub fn add(&mut self, replaced: &ClusterKey, at: SystemTime) {
+    pub(crate) fn add(&mut self, replaced: &ClusterKey, at: SystemTime) {
         self.0.insert(notice(replaced, at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()));
     }
 
-    pub fn merge(&mut self, others: Self) {
+    pub(crate) fn merge(&mut self, others: Self) {
         self.0.extend(others.0);
     }
 
-    pub fn forget(&mut self, key: &ClusterKey) {
+    pub(crate) fn forget(&mut self, key: &ClusterKey) {
         self.0.retain(|notice| verify(notice, key).is_none());
     }
 
     /// When this key was replaced, if it was.
-    pub fn replaced_at(&self, key: &ClusterKey) -> Option<SystemTime> {
+    pub(crate) fn replaced_at(&self, key: &ClusterKey) -> Option<SystemTime> {
         self.0.iter().filter_map(|notice| verify(notice, key)).min()
     }
 }

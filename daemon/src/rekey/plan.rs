@@ -8,21 +8,21 @@ use std::path::Path;
 const FILE: &str = "rekey.json";
 
 #[derive(Serialize, Deserialize)]
-pub struct Plan {
+pub(crate) struct Plan {
     pub key: [u8; 32],
     /// Those that the administrator has confirmed.
     pub recipients: Vec<Recipient>,
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Recipient {
+pub(crate) struct Recipient {
     pub name: String,
     /// The peer ID.
     pub id: String,
 }
 
 impl Plan {
-    pub fn read(dir: &Path) -> anyhow::Result<Option<Self>> {
+    pub(crate) fn read(dir: &Path) -> anyhow::Result<Option<Self>> {
         let file = dir.join(FILE);
         let plan = read_if_present(&file)?.map(|bytes| serde_json::from_slice(&bytes)).transpose();
         plan.with_context(|| {
@@ -30,11 +30,11 @@ impl Plan {
         })
     }
 
-    pub fn write(&self, dir: &Path) -> anyhow::Result<()> {
+    pub(crate) fn write(&self, dir: &Path) -> anyhow::Result<()> {
         write_atomically(&dir.join(FILE), &serde_json::to_vec(self)?)
     }
 
-    pub fn remove(dir: &Path) -> anyhow::Result<()> {
+    pub(crate) fn remove(dir: &Path) -> anyhow::Result<()> {
         remove_if_present(&dir.join(FILE))
     }
 }

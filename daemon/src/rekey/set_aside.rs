@@ -32,14 +32,14 @@ const NAMES_SHOWN: usize = 20;
 
 /// Whether the node has run since the rekey. One that was off all the time keeps its replica, which may have results from
 /// before that no other node has.
-pub fn has_run_since(dir: &Path, rekey: SystemTime) -> bool {
+pub(crate) fn has_run_since(dir: &Path, rekey: SystemTime) -> bool {
     let log = fs::read_dir(dir.join("raft")).into_iter().flatten().flatten().map(|entry| entry.path());
     let files = log.chain([DOCUMENTS, "view"].map(|name| dir.join(name)));
     files.filter_map(|file| file.metadata().ok()?.modified().ok()).any(|at| at + CLOCK_SKEW > rekey)
 }
 
 /// The documents go last, so that it is repeated after a crash.
-pub fn give_up_replica(dir: &DataDir) -> Result<()> {
+pub(crate) fn give_up_replica(dir: &DataDir) -> Result<()> {
     erase_parts(dir, &REPLICA)?;
     let documents = dir.path(DOCUMENTS);
     if documents.exists() {
@@ -50,7 +50,7 @@ pub fn give_up_replica(dir: &DataDir) -> Result<()> {
 }
 
 /// Once the node has the cluster's state, lists what was set aside, and deletes the old documents.
-pub async fn list(
+pub(crate) async fn list(
     dir: PathBuf,
     (view, intent): (View, Intent),
     mut status: watch::Receiver<ConsensusStatus>,

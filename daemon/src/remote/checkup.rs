@@ -25,24 +25,24 @@ struct Answer {
 /// Another node. The optional fields are empty if it is unreachable.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Peer {
+pub(crate) struct Peer {
     pub name: String,
     pub id: String,
     pub address: Option<IpAddr>,
     pub api_port: u16,
-    pub peer_port: Option<u16>,
-    pub data_port: Option<u16>,
+    pub(crate) peer_port: Option<u16>,
+    pub(crate) data_port: Option<u16>,
     /// How far its clock is ahead of this node's.
-    pub clock_ahead_ms: Option<i64>,
+    pub(crate) clock_ahead_ms: Option<i64>,
     /// The node through which it answered, if it has no connection to this one.
-    pub relay: Option<String>,
-    pub is_guest: bool,
+    pub(crate) relay: Option<String>,
+    pub(crate) is_guest: bool,
     /// It is connected from an address that it does not have itself.
-    pub is_behind_nat: bool,
+    pub(crate) is_behind_nat: bool,
 }
 
 #[derive(Clone)]
-pub struct Checkup {
+pub(crate) struct Checkup {
     transport: Transport,
     members: watch::Receiver<Members>,
 }
@@ -53,7 +53,7 @@ fn now_ms() -> i64 {
 
 impl Checkup {
     /// Also answers other nodes, until the transport ends.
-    pub fn start(transport: Transport, members: watch::Receiver<Members>, data_port: u16) -> Self {
+    pub(crate) fn start(transport: Transport, members: watch::Receiver<Members>, data_port: u16) -> Self {
         let listening = transport.listening();
         tasks::spawn(
             "checkup server",
@@ -69,7 +69,7 @@ impl Checkup {
     }
 
     /// The other members, except those that left or were switched off.
-    pub async fn peers(&self) -> Vec<Peer> {
+    pub(crate) async fn peers(&self) -> Vec<Peer> {
         let members = self.members.borrow().clone();
         let peers = futures::future::join_all(members.iter().map(|member| self.peer(member))).await;
         peers.into_iter().flatten().collect()

@@ -19,13 +19,17 @@ type Request = (PodRef, LogOptions);
 type Head = Result<(), StreamError>;
 
 /// The log of a pod on another desktop.
-pub async fn ask(peer: &Peer<'_>, pod: &PodRef, options: &LogOptions) -> Result<ByteStream, StreamError> {
+pub(super) async fn ask(
+    peer: &Peer<'_>,
+    pod: &PodRef,
+    options: &LogOptions,
+) -> Result<ByteStream, StreamError> {
     let stream = peer.ask(LOGS, &(pod, options), HEAD_WITHIN).await?;
     Ok(rest(stream))
 }
 
 /// Serves the logs of this desktop's pods until the transport ends.
-pub async fn serve_logs(transport: Transport, agent: Agent) {
+pub(crate) async fn serve_logs(transport: Transport, agent: Agent) {
     serve(transport, LOGS, LOGS_SERVED, |stream| serve_one(stream, agent.clone())).await;
 }
 

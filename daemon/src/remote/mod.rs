@@ -1,7 +1,7 @@
 //! What desktops give each other besides state: streams of their pods, images, and what they take.
 
 pub(crate) mod checkup;
-pub mod data_port;
+pub(crate) mod data_port;
 mod images;
 mod logs;
 mod pods;
@@ -9,11 +9,11 @@ mod streams;
 mod usage;
 
 pub(crate) use images::ClusterImages;
-pub use logs::serve_logs;
-pub use pods::ClusterPods;
-pub use streams::serve_streams;
+pub(crate) use logs::serve_logs;
+pub(crate) use pods::ClusterPods;
+pub(crate) use streams::serve_streams;
 pub(crate) use usage::serve_totals;
-pub use usage::serve_usage;
+pub(crate) use usage::serve_usage;
 
 use futures::StreamExt;
 use gaggle_base::pods::{ByteStream, Connection};

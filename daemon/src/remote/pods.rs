@@ -13,7 +13,7 @@ use serde::Serialize;
 use std::time::Duration;
 
 /// Pods and desktops, wherever they are.
-pub struct ClusterPods {
+pub(crate) struct ClusterPods {
     pub node: String,
     pub agent: Agent,
     pub transport: Transport,
@@ -21,14 +21,14 @@ pub struct ClusterPods {
 }
 
 /// Another desktop.
-pub struct Peer<'a> {
+pub(crate) struct Peer<'a> {
     pub name: &'a str,
     pub id: PeerId,
-    pub transport: &'a Transport,
+    pub(crate) transport: &'a Transport,
 }
 
 impl ClusterPods {
-    pub fn peer<'a>(&'a self, node: &'a str) -> Result<Peer<'a>, StreamError> {
+    pub(crate) fn peer<'a>(&'a self, node: &'a str) -> Result<Peer<'a>, StreamError> {
         let id = peer_of(&self.membership.members().borrow(), node)
             .ok_or_else(|| StreamError::Unavailable(format!("node {node} is not connected")))?;
         Ok(Peer { name: node, id, transport: &self.transport })
@@ -37,7 +37,7 @@ impl ClusterPods {
 
 impl Peer<'_> {
     /// Opens a stream, says what is wanted, and returns it when the desktop has agreed, within `patience`.
-    pub async fn ask(
+    pub(crate) async fn ask(
         &self,
         protocol: &'static str,
         request: &(impl Serialize + Sync),

@@ -39,18 +39,18 @@ type Head = Result<(), StreamError>;
 
 /// What a frame's first byte says.
 mod kind {
-    pub const STDIN: u8 = 0;
-    pub const END_OF_STDIN: u8 = 1;
-    pub const RESIZE: u8 = 2;
-    pub const STDOUT: u8 = 3;
-    pub const STDERR: u8 = 4;
-    pub const EXITED: u8 = 5;
-    pub const LOST: u8 = 6;
-    pub const ALIVE: u8 = 7;
+    pub(crate) const STDIN: u8 = 0;
+    pub(crate) const END_OF_STDIN: u8 = 1;
+    pub(crate) const RESIZE: u8 = 2;
+    pub(crate) const STDOUT: u8 = 3;
+    pub(crate) const STDERR: u8 = 4;
+    pub(crate) const EXITED: u8 = 5;
+    pub(crate) const LOST: u8 = 6;
+    pub(crate) const ALIVE: u8 = 7;
 }
 
 /// A conversation with a process on another desktop.
-pub async fn process(
+pub(super) async fn process(
     peer: &Peer<'_>,
     pod: &PodRef,
     options: &ProcessOptions,
@@ -76,7 +76,12 @@ pub async fn process(
 }
 
 /// A connection to a port of a pod on another desktop.
-pub async fn port(peer: &Peer<'_>, pod: &PodRef, port: u16, reach: Reach) -> Result<Stream, StreamError> {
+pub(super) async fn port(
+    peer: &Peer<'_>,
+    pod: &PodRef,
+    port: u16,
+    reach: Reach,
+) -> Result<Stream, StreamError> {
     let request = match reach {
         Reach::Inside => Request::Port(pod.clone(), port),
         Reach::Network => Request::OpenPort(pod.clone(), port),
@@ -163,7 +168,7 @@ fn frame(kind: u8, bytes: &[u8]) -> Vec<u8> {
 }
 
 /// Serves processes and ports of this desktop's pods until the transport ends.
-pub async fn serve_streams(transport: Transport, agent: Agent) {
+pub(crate) async fn serve_streams(transport: Transport, agent: Agent) {
     serve(transport, STREAMS, STREAMS_SERVED, |stream| serve_one(stream, agent.clone())).await;
 }
 

@@ -65,7 +65,7 @@ pub(crate) async fn serve_totals(transport: Transport, agent: Agent) {
 }
 
 /// Tells other desktops what this one takes, until the transport ends.
-pub async fn serve_usage(transport: Transport, agent: Agent) {
+pub(crate) async fn serve_usage(transport: Transport, agent: Agent) {
     serve(transport, USAGE, SERVED, |stream| serve_one(stream, agent.clone())).await;
 }
 

@@ -15,14 +15,14 @@ use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
 /// The copies that a write waits for. Repair adds any further ones.
-pub const WRITTEN_COPIES: usize = 2;
+pub(crate) const WRITTEN_COPIES: usize = 2;
 /// How long a read waits for a holder, and a write for a second node while there is quorum.
-pub const PATIENCE: Duration = Duration::from_secs(60);
-pub const RETRY_AFTER: Duration = Duration::from_millis(500);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// Pieces that this node sends or fetches at once.
 const PARALLEL: usize = 8;
 
-pub struct Transfers {
+pub(crate) struct Transfers {
     pub slots: Semaphore,
     /// Indexed by the first byte of the hash, so that concurrent readers fetch a piece once.
     fetching: [tokio::sync::Mutex<()>; 256],
@@ -41,17 +41,17 @@ impl Default for Transfers {
 
 impl Transfers {
     /// To be held while a piece is fetched.
-    pub async fn turn(&self, hash: Hash) -> tokio::sync::MutexGuard<'_, ()> {
+    pub(crate) async fn turn(&self, hash: Hash) -> tokio::sync::MutexGuard<'_, ()> {
         self.fetching[usize::from(hash.0[0])].lock().await
     }
 
     /// The nodes that have stored a piece for this node, however long ago.
-    pub fn stored_on(&self, hash: Hash) -> Vec<NodeId> {
+    pub(crate) fn stored_on(&self, hash: Hash) -> Vec<NodeId> {
         locked(&self.copies).get(&hash).map(|(nodes, _)| nodes.clone()).unwrap_or_default()
     }
 
     /// The node may delete its copy from now on.
-    pub fn forget_copy(&self, hash: Hash, holder: NodeId) {
+    pub(crate) fn forget_copy(&self, hash: Hash, holder: NodeId) {
         locked(&self.copies).entry(hash).and_modify(|(nodes, _)| nodes.retain(|node| *node != holder));
     }
 
@@ -61,27 +61,27 @@ impl Transfers {
     }
 
     #[cfg(test)]
-    pub fn suspend(&self, length: Duration) {
+    pub(crate) fn suspend(&self, length: Duration) {
         locked(&self.copies).values_mut().for_each(|(_, at)| *at = at.after_suspend(length));
     }
 }
 
 /// Small pieces with their hashes.
-pub type SmallPieces = Arc<Vec<(Hash, ByteBuf)>>;
+pub(crate) type SmallPieces = Arc<Vec<(Hash, ByteBuf)>>;
 
-pub fn small_pieces(pieces: Vec<ByteBuf>) -> SmallPieces {
+pub(crate) fn small_pieces(pieces: Vec<ByteBuf>) -> SmallPieces {
     Arc::new(pieces.into_iter().map(|bytes| (hash_of(&bytes), bytes)).collect())
 }
 
 /// What is stored in one step.
-pub enum Payload<'a> {
+pub(crate) enum Payload<'a> {
     /// A file that is never written again.
     Piece(Hash, &'a Path),
     Small(SmallPieces),
 }
 
 impl Payload<'_> {
-    pub fn hashes(&self) -> Vec<Hash> {
+    pub(crate) fn hashes(&self) -> Vec<Hash> {
         match self {
             Self::Piece(hash, _) => vec![*hash],
             Self::Small(pieces) => pieces.iter().map(|(hash, _)| *hash).collect(),
@@ -91,7 +91,7 @@ impl Payload<'_> {
 
 /// Whether this node may refuse its own copy for lack of room.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Room {
+pub(crate) enum Room {
     Check(Reserve),
     /// A pod's write was accepted with the room that it needs, which its scratch file may have taken since.
     Granted(Reserve),
@@ -106,7 +106,7 @@ impl Room {
 }
 
 /// The seed that places a file that is being written.
-pub fn seed_of(ino: Ino) -> Hash {
+pub(crate) fn seed_of(ino: Ino) -> Hash {
     hash_of(&ino.to_be_bytes())
 }
 

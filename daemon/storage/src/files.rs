@@ -22,11 +22,11 @@ use tokio_util::io::{ReaderStream, StreamReader};
 use tokio_util::task::AbortOnDropHandle;
 
 /// Pieces of one file that are in transit at once.
-pub const PIPELINE: usize = 3;
+pub(crate) const PIPELINE: usize = 3;
 
 /// Who gets the copies of new content.
 #[derive(Clone, Copy)]
-pub enum Destination {
+pub(crate) enum Destination {
     /// This node and another, which costs the network the least.
     Here,
     /// Any two nodes.
@@ -37,7 +37,7 @@ pub enum Destination {
 
 /// One extent of an upload.
 #[derive(Clone, Copy)]
-pub enum Part {
+pub(crate) enum Part {
     /// The next bytes of the stream, up to this many.
     Bytes(u32),
     /// Zeros, which the stream leaves out.
@@ -50,13 +50,13 @@ enum Chunk {
     Large(Received),
 }
 
-pub fn reader(bytes: ByteStream) -> impl AsyncRead + Send + Unpin {
+pub(crate) fn reader(bytes: ByteStream) -> impl AsyncRead + Send + Unpin {
     StreamReader::new(bytes.map_ok(Cursor::new))
 }
 
 impl Storage {
     /// Creates or replaces a file, whole or not at all. `inode` gives its attributes.
-    pub async fn write_file(
+    pub(crate) async fn write_file(
         self: &Arc<Self>,
         volume: &str,
         path: Vec<Name>,
@@ -180,7 +180,7 @@ impl Storage {
         Ok(())
     }
 
-    pub fn read_extents(self: &Arc<Self>, extents: Vec<Extent>) -> ByteStream {
+    pub(crate) fn read_extents(self: &Arc<Self>, extents: Vec<Extent>) -> ByteStream {
         self.read_range(extents, 0..u64::MAX)
     }
 

@@ -9,7 +9,7 @@ use gaggle_sched::storage::{ARTIFACTS, Demand, Error, LOGS, NodeId, Records, Sur
 use std::collections::BTreeSet;
 
 /// What a file lacks, given the holders of each of its pieces.
-pub fn shortage(
+pub(crate) fn shortage(
     pieces: impl Iterator<Item = Vec<NodeId>>,
     wanted: usize,
     peers: &[Peer],

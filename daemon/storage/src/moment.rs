@@ -8,32 +8,32 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 #[derive(Clone, Copy)]
-pub struct Moment {
+pub(crate) struct Moment {
     awake: Instant,
     boottime_ms: u64,
 }
 
 impl Moment {
-    pub fn now() -> Self {
+    pub(crate) fn now() -> Self {
         Self { awake: Instant::now(), boottime_ms: boottime_ms() }
     }
 
     /// Includes suspended time.
-    pub fn elapsed(self) -> Duration {
+    pub(crate) fn elapsed(self) -> Duration {
         Duration::from_millis(boottime_ms().saturating_sub(self.boottime_ms))
     }
 
     /// The time from `earlier` to this moment, including suspends.
-    pub fn after(self, earlier: Self) -> Duration {
+    pub(crate) fn after(self, earlier: Self) -> Duration {
         Duration::from_millis(self.boottime_ms.saturating_sub(earlier.boottime_ms))
     }
 
-    pub fn elapsed_awake(self) -> Duration {
+    pub(crate) fn elapsed_awake(self) -> Duration {
         self.awake.elapsed()
     }
 
     /// Runs `work` until `limit` after this moment. It takes no further step after a suspend that lasted beyond that.
-    pub async fn within<T>(self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn within<T>(self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
         let mut work = pin!(work);
         let in_time = poll_fn(|context| match self.elapsed() < limit {
             true => work.as_mut().poll(context).map(Some),
@@ -44,7 +44,7 @@ impl Moment {
 
     /// This moment as it appears after a suspend.
     #[cfg(test)]
-    pub fn after_suspend(self, length: Duration) -> Self {
+    pub(crate) fn after_suspend(self, length: Duration) -> Self {
         Self { boottime_ms: self.boottime_ms - length.as_millis() as u64, ..self }
     }
 }

@@ -8,13 +8,13 @@ use gaggle_sched::storage::Hash;
 use std::ops::Range;
 
 /// The unit in which parts are fetched: a power of two times BLAKE3's chunk of 1 KiB.
-pub const BLOCK_BYTES: usize = 16 << 10;
+pub(crate) const BLOCK_BYTES: usize = 16 << 10;
 
 /// A verified outline.
-pub struct Outline(Vec<ChainingValue>);
+pub(crate) struct Outline(Vec<ChainingValue>);
 
 /// The outline of a piece, as it is sent.
-pub fn encode(piece: &[u8]) -> Vec<u8> {
+pub(crate) fn encode(piece: &[u8]) -> Vec<u8> {
     hash_blocks(0, piece).flatten().collect()
 }
 
@@ -37,7 +37,7 @@ fn children(blocks: &[ChainingValue]) -> [ChainingValue; 2] {
 
 impl Outline {
     /// `None` unless this is the outline of the piece with that hash and size. A piece of one block has none.
-    pub fn verify(encoded: &[u8], hash: Hash, size: u32) -> Option<Self> {
+    pub(crate) fn verify(encoded: &[u8], hash: Hash, size: u32) -> Option<Self> {
         let (blocks, []) = encoded.as_chunks() else { return None };
         if blocks.len() < 2 || blocks.len() != (size as usize).div_ceil(BLOCK_BYTES) {
             return None;
@@ -47,7 +47,7 @@ impl Outline {
     }
 
     /// Whether `bytes` are exactly these blocks of the piece.
-    pub fn matches(&self, blocks: Range<usize>, bytes: &[u8]) -> bool {
+    pub(crate) fn matches(&self, blocks: Range<usize>, bytes: &[u8]) -> bool {
         let first = blocks.start;
         self.0.get(blocks).is_some_and(|expected| hash_blocks(first, bytes).eq(expected.iter().copied()))
     }

@@ -17,15 +17,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 /// Pieces up to this size travel and are synced in packs.
-pub const SMALL_BYTES: usize = 64 << 10;
+pub(crate) const SMALL_BYTES: usize = 64 << 10;
 /// A pack grows in steps of zeros. Syncing bytes that overwrite others takes half as long as syncing new ones.
 const GROWTH_BYTES: u64 = 256 << 10;
 
-pub fn hash_of(bytes: &[u8]) -> Hash {
+pub(crate) fn hash_of(bytes: &[u8]) -> Hash {
     Hash(blake3::hash(bytes).into())
 }
 
-pub struct Pack {
+pub(crate) struct Pack {
     path: PathBuf,
     file: File,
     hashes: Mutex<Vec<Hash>>,
@@ -42,7 +42,7 @@ impl Pack {
         outcome.inspect_err(|_| self.has_failed.store(true, Ordering::SeqCst))
     }
 
-    pub fn sync(&self) -> io::Result<()> {
+    pub(crate) fn sync(&self) -> io::Result<()> {
         self.note(self.file.sync_data())?;
         // The kernel reports a failed write to only one of the callers.
         match self.has_failed.load(Ordering::SeqCst) {
@@ -52,7 +52,7 @@ impl Pack {
     }
 }
 
-pub struct Packs {
+pub(crate) struct Packs {
     dir: PathBuf,
     /// With the offset of its next record.
     current: Mutex<Option<(Arc<Pack>, u64)>>,
@@ -61,7 +61,7 @@ pub struct Packs {
 
 impl Packs {
     /// Passes every piece in the existing packs to `restore`. A pack for which that fails stays for the next start.
-    pub fn open(dir: PathBuf, restore: impl Fn(Hash, &[u8]) -> io::Result<()>) -> io::Result<Self> {
+    pub(crate) fn open(dir: PathBuf, restore: impl Fn(Hash, &[u8]) -> io::Result<()>) -> io::Result<Self> {
         let mut closed = Vec::new();
         for entry in fs::read_dir(&dir)? {
             let path = entry?.path();
@@ -88,7 +88,7 @@ impl Packs {
     }
 
     /// The pieces are durable after [`Pack::sync`]. Their pack stays while the caller holds it.
-    pub fn append(&self, pieces: &[(Hash, ByteBuf)]) -> io::Result<Arc<Pack>> {
+    pub(crate) fn append(&self, pieces: &[(Hash, ByteBuf)]) -> io::Result<Arc<Pack>> {
         let mut bytes = Vec::new();
         for (_, piece) in pieces {
             bytes.extend((piece.len() as u32).to_be_bytes());
@@ -121,7 +121,7 @@ impl Packs {
 
     /// Deletes the closed packs after `sync` has made their pieces' files durable, and closes the current one. By the
     /// next call the kernel will have written most of its files.
-    pub fn retire(&self, sync: impl Fn(&[Hash]) -> io::Result<()>) -> io::Result<()> {
+    pub(crate) fn retire(&self, sync: impl Fn(&[Hash]) -> io::Result<()>) -> io::Result<()> {
         let unused: Vec<_> =
             locked(&self.closed).iter().filter(|pack| Arc::strong_count(pack) == 1).cloned().collect();
         let current = locked(&self.current).take();

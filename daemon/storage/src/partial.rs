@@ -26,18 +26,18 @@ const MAX_BLOCKS: usize = 128;
 
 /// A local file that has these bytes of a piece, at their offsets.
 #[derive(Serialize, Deserialize)]
-pub struct Located {
+pub(crate) struct Located {
     pub path: OsString,
     pub range: Range<u32>,
 }
 
 impl Located {
-    pub fn covers(&self, range: &Range<u32>) -> bool {
+    pub(crate) fn covers(&self, range: &Range<u32>) -> bool {
         self.range.start <= range.start && range.end <= self.range.end
     }
 }
 
-pub struct Partial {
+pub(crate) struct Partial {
     path: TempPath,
     size: u32,
     outline: Outline,
@@ -49,16 +49,16 @@ fn blocks_of(range: &Range<u32>) -> Range<usize> {
 }
 
 impl Partial {
-    pub fn new(path: TempPath, size: u32, outline: Outline) -> Self {
+    pub(crate) fn new(path: TempPath, size: u32, outline: Outline) -> Self {
         Self { path, size, outline, has_block: vec![false; blocks_of(&(0..size)).end].into() }
     }
 
-    pub fn bytes_of(&self, blocks: &Range<usize>) -> Range<u32> {
+    pub(crate) fn bytes_of(&self, blocks: &Range<usize>) -> Range<u32> {
         (blocks.start * BLOCK_BYTES) as u32..self.size.min((blocks.end * BLOCK_BYTES) as u32)
     }
 
     /// The first blocks to fetch for a range within the piece.
-    pub fn missing(&self, range: &Range<u32>) -> Option<Range<usize>> {
+    pub(crate) fn missing(&self, range: &Range<u32>) -> Option<Range<usize>> {
         let has_block = locked(&self.has_block);
         let mut blocks = blocks_of(range);
         let first = blocks.find(|index| !has_block[*index])?;
@@ -67,7 +67,7 @@ impl Partial {
     }
 
     /// The longest part that is present and includes this range.
-    pub fn locate(&self, range: &Range<u32>) -> Option<Located> {
+    pub(crate) fn locate(&self, range: &Range<u32>) -> Option<Located> {
         let has_block = locked(&self.has_block);
         let (before, rest) = has_block.split_at(blocks_of(range).start);
         let start = before.len() - before.iter().rev().take_while(|has| **has).count();
@@ -77,7 +77,7 @@ impl Partial {
     }
 
     /// Verifies and writes blocks.
-    pub fn add(&self, blocks: Range<usize>, bytes: &[u8]) -> Result<(), Error> {
+    pub(crate) fn add(&self, blocks: Range<usize>, bytes: &[u8]) -> Result<(), Error> {
         if !self.outline.matches(blocks.clone(), bytes) {
             return Err(Error::Io("a part of the piece arrived incomplete or corrupt".into()));
         }
@@ -101,22 +101,22 @@ struct Entry {
 }
 
 #[derive(Default)]
-pub struct Partials(Mutex<HashMap<Hash, Entry>>);
+pub(crate) struct Partials(Mutex<HashMap<Hash, Entry>>);
 
 impl Partials {
-    pub fn locate(&self, hash: Hash, range: &Range<u32>) -> Option<Located> {
+    pub(crate) fn locate(&self, hash: Hash, range: &Range<u32>) -> Option<Located> {
         let mut entries = locked(&self.0);
         let entry = entries.get_mut(&hash)?;
         entry.used = Instant::now();
         entry.partial.locate(range)
     }
 
-    pub fn get(&self, hash: Hash) -> Option<Arc<Partial>> {
+    pub(crate) fn get(&self, hash: Hash) -> Option<Arc<Partial>> {
         Some(locked(&self.0).get(&hash)?.partial.clone())
     }
 
     /// Keeps a piece that has grown, and evicts the least recently used others. Returns it instead if it is complete.
-    pub fn update(&self, hash: Hash, mut partial: Arc<Partial>) -> Option<Received> {
+    pub(crate) fn update(&self, hash: Hash, mut partial: Arc<Partial>) -> Option<Received> {
         self.remove(hash);
         if partial.missing(&(0..partial.size)).is_none() {
             match Arc::try_unwrap(partial) {
@@ -137,11 +137,11 @@ impl Partials {
         None
     }
 
-    pub fn remove(&self, hash: Hash) {
+    pub(crate) fn remove(&self, hash: Hash) {
         locked(&self.0).remove(&hash);
     }
 
-    pub fn remove_unused(&self) {
+    pub(crate) fn remove_unused(&self) {
         locked(&self.0).retain(|_, entry| entry.used.elapsed() < UNUSED_FOR);
     }
 }

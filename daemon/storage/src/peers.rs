@@ -31,7 +31,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::OwnedMutexGuard;
 
 /// The largest frame: an operation on the largest file.
-pub const FRAME_BYTES: usize = 4 << 20;
+pub(crate) const FRAME_BYTES: usize = 4 << 20;
 /// A client reuses a connection for this long. The server closes it after `SILENCE`.
 const IDLE: Duration = Duration::from_secs(20);
 const MAX_IDLE_CONNECTIONS: usize = 32;
@@ -92,7 +92,7 @@ impl Store {
 }
 
 #[derive(Default)]
-pub struct Pool {
+pub(crate) struct Pool {
     idle: Mutex<Vec<(NodeId, Instant, Link)>>,
     sending: Mutex<HashMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
 }

@@ -12,7 +12,7 @@ const UNKNOWN_UPTIME: f64 = 0.5;
 
 /// What a node says of itself when asked.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Status {
+pub(crate) struct Status {
     pub free_bytes: u64,
     /// The share of recent time during which its daemon ran, from 0 to 1.
     pub uptime: f64,
@@ -26,7 +26,7 @@ pub struct Status {
     pub is_short: bool,
 }
 
-pub struct Candidate {
+pub(crate) struct Candidate {
     pub id: NodeId,
     pub status: Option<Status>,
     pub on_battery: bool,
@@ -36,7 +36,7 @@ pub struct Candidate {
 ///
 /// `preferred` nodes come first. The others follow by rendezvous hashing, weighted by free space. One of the first two is
 /// usually on, unless both are preferred. Nodes that are full or leaving come last.
-pub fn order(seed: Hash, nodes: &[Candidate], preferred: &[NodeId]) -> Vec<NodeId> {
+pub(crate) fn order(seed: Hash, nodes: &[Candidate], preferred: &[NodeId]) -> Vec<NodeId> {
     let known: Vec<f64> = nodes.iter().filter_map(|node| Some(node.status?.free_bytes as f64)).collect();
     let typical = known.iter().sum::<f64>() / known.len().max(1) as f64;
     let is_unfit =
@@ -65,19 +65,19 @@ pub fn order(seed: Hash, nodes: &[Candidate], preferred: &[NodeId]) -> Vec<NodeI
 
 /// A moving average of the share of time during which the daemon ran.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Uptime {
+pub(crate) struct Uptime {
     pub share: f64,
     /// The time of the last update, since 1970.
     at: Duration,
 }
 
 impl Uptime {
-    pub fn unknown(now: Duration) -> Self {
+    pub(crate) fn unknown(now: Duration) -> Self {
         Self { share: UNKNOWN_UPTIME, at: now }
     }
 
     /// Since the last update, the daemon has run for `on`, and was off or suspended otherwise.
-    pub fn advance(&mut self, now: Duration, on: Duration) {
+    pub(crate) fn advance(&mut self, now: Duration, on: Duration) {
         let decay = |time: Duration| (-time.div_duration_f64(UPTIME_MEMORY)).exp();
         let off = now.saturating_sub(self.at).saturating_sub(on);
         self.share = 1.0 - (1.0 - self.share * decay(off)) * decay(on);

@@ -32,7 +32,7 @@ struct Amount {
 
 /// By namespace: what it stores, and when that was counted.
 #[derive(Default)]
-pub struct Usages(Mutex<HashMap<String, (Amount, Instant)>>);
+pub(crate) struct Usages(Mutex<HashMap<String, (Amount, Instant)>>);
 
 fn limit_of(namespace: &Object) -> Result<Amount, Error> {
     let is_limited =

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 #[derive(Clone, Debug, Default)]
-pub struct Ranges(BTreeMap<u64, u64>);
+pub(crate) struct Ranges(BTreeMap<u64, u64>);
 
 impl Ranges {
-    pub fn insert(&mut self, Range { mut start, mut end }: Range<u64>) {
+    pub(crate) fn insert(&mut self, Range { mut start, mut end }: Range<u64>) {
         while let Some((&other_start, &other_end)) =
             self.0.range(..=end).next_back().filter(|(_, end)| **end >= start)
         {
@@ -18,11 +18,11 @@ impl Ranges {
         self.0.extend((start < end).then_some((start, end)));
     }
 
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.0.len()
     }
 
-    pub fn truncate(&mut self, size: u64) {
+    pub(crate) fn truncate(&mut self, size: u64) {
         self.0.split_off(&size);
         if let Some(mut last) = self.0.last_entry() {
             *last.get_mut() = size.min(*last.get());
@@ -30,12 +30,12 @@ impl Ranges {
     }
 
     /// The parts that lie within `range`, the last one first.
-    pub fn within(&self, range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    pub(crate) fn within(&self, range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
         let parts = self.0.range(..range.end).rev().take_while(move |(_, end)| **end > range.start);
         parts.map(move |(start, end)| range.start.max(*start)..range.end.min(*end))
     }
 
-    pub fn bytes_within(&self, range: Range<u64>) -> u64 {
+    pub(crate) fn bytes_within(&self, range: Range<u64>) -> u64 {
         self.within(range).map(|part| part.end - part.start).sum()
     }
 }

@@ -15,7 +15,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// The time during which this node's tasks have been refused room. They share one wait, so on disks that stay full only the
 /// first of them fail slowly.
 #[derive(Clone, Copy, Default)]
-pub struct Shortage {
+pub(crate) struct Shortage {
     first_and_last_refusal: Option<(Instant, Instant)>,
 }
 
@@ -29,7 +29,7 @@ impl Shortage {
     }
 
     /// Whether a task is waiting.
-    pub fn is_acute(&self, now: Instant) -> bool {
+    pub(crate) fn is_acute(&self, now: Instant) -> bool {
         self.first_and_last_refusal
             .is_some_and(|(first, last)| now - first < WAIT_FOR_ROOM && now - last < WAIT_FOR_ROOM / 10)
     }

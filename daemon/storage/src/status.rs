@@ -24,7 +24,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// A node counts as writing for this long after it has stored a piece. On a slow link the next one takes seconds.
 const WRITING_FOR: Duration = Duration::from_secs(15);
 
-pub struct Statuses {
+pub(crate) struct Statuses {
     /// With the time of its last update, on a clock that stands during suspend.
     uptime: Mutex<(Uptime, Instant)>,
     is_leaving: AtomicBool,
@@ -42,7 +42,7 @@ fn wall_clock() -> Duration {
 }
 
 impl Statuses {
-    pub fn open(dir: &Path) -> Self {
+    pub(crate) fn open(dir: &Path) -> Self {
         let mut uptime = load_json(&dir.join(UPTIME_FILE)).unwrap_or_else(|| Uptime::unknown(wall_clock()));
         uptime.advance(wall_clock(), Duration::ZERO);
         Self {
@@ -55,15 +55,15 @@ impl Statuses {
         }
     }
 
-    pub fn is_leaving(&self) -> bool {
+    pub(crate) fn is_leaving(&self) -> bool {
         self.is_leaving.load(Ordering::SeqCst)
     }
 
-    pub fn note_write(&self) {
+    pub(crate) fn note_write(&self) {
         *locked(&self.last_write) = Some(Instant::now());
     }
 
-    pub fn announce_leaving(&self) {
+    pub(crate) fn announce_leaving(&self) {
         self.is_leaving.store(true, Ordering::SeqCst);
     }
 }

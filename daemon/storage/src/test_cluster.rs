@@ -14,11 +14,11 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::{mpsc, watch};
 
-pub const GRACE: Duration = Duration::from_secs(40);
+pub(crate) const GRACE: Duration = Duration::from_secs(40);
 const NAMES: [&str; 3] = ["writer", "first", "second"];
 
 /// Nodes that are connected in memory. A leader that is not among them never answers.
-pub struct Network {
+pub(crate) struct Network {
     nodes: OnceLock<Vec<Arc<Storage>>>,
     leader: &'static str,
     has_leader: AtomicBool,
@@ -34,7 +34,7 @@ pub struct Network {
 struct Member(NodeId, Arc<Network>);
 
 impl Network {
-    pub fn start(dir: &TempDir, leader: &'static str) -> Arc<Self> {
+    pub(crate) fn start(dir: &TempDir, leader: &'static str) -> Arc<Self> {
         let network = Arc::new(Self {
             nodes: OnceLock::new(),
             leader,
@@ -64,41 +64,41 @@ impl Network {
         network
     }
 
-    pub fn nodes(&self) -> &[Arc<Storage>] {
+    pub(crate) fn nodes(&self) -> &[Arc<Storage>] {
         self.nodes.wait()
     }
 
-    pub fn set_has_leader(&self, has_leader: bool) {
+    pub(crate) fn set_has_leader(&self, has_leader: bool) {
         self.has_leader.store(has_leader, Ordering::Relaxed);
     }
 
     /// At first the nodes are merging, which keeps their own garbage collection out of the tests.
-    pub fn set_is_merging(&self, is_merging: bool) {
+    pub(crate) fn set_is_merging(&self, is_merging: bool) {
         self.is_merging.store(is_merging, Ordering::Relaxed);
     }
 
     /// Proposals wait meanwhile, and are then lost.
-    pub fn set_is_stalled(&self, is_stalled: bool) {
+    pub(crate) fn set_is_stalled(&self, is_stalled: bool) {
         self.is_stalled.send_replace(is_stalled);
     }
 
-    pub fn set_is_off(&self, name: &'static str, is_off: bool) {
+    pub(crate) fn set_is_off(&self, name: &'static str, is_off: bool) {
         let mut off = self.off.lock().unwrap();
         _ = if is_off { off.insert(name) } else { off.remove(name) };
     }
 
     /// The replica applies this transaction only before the next one, as that of a new leader may.
-    pub fn commit_without_applying(&self, txn: Txn) {
+    pub(crate) fn commit_without_applying(&self, txn: Txn) {
         *self.unapplied.lock().unwrap() = Some(txn);
     }
 
     /// How many transactions the replica has refused.
-    pub fn refusals(&self) -> usize {
+    pub(crate) fn refusals(&self) -> usize {
         self.refusals.load(Ordering::Relaxed)
     }
 
     /// Adds the shared volume `v`, its claim, and the pod `default/pod` with the UID `u`.
-    pub fn add_volume_and_pod(&self, durability: &str) {
+    pub(crate) fn add_volume_and_pod(&self, durability: &str) {
         let volume = json!({"spec": {
             "csi": {"driver": SHARED_DRIVER, "volumeHandle": "v"},
             "capacity": {"storage": "1Mi"},
@@ -110,7 +110,7 @@ impl Network {
         self.put("pods", "default", "pod", json!({"metadata": {"uid": "u"}}));
     }
 
-    pub fn put(&self, resource: &'static str, namespace: &str, name: &str, value: Value) {
+    pub(crate) fn put(&self, resource: &'static str, namespace: &str, name: &str, value: Value) {
         let key = Key::new(Resource::fixed(resource), namespace, name);
         let write = Write::Put { key, value, expect: Expect::Any, intent: None };
         self.view.write(|store| store.apply(&write.into())).unwrap();

@@ -13,13 +13,13 @@ struct Commits {
     created: Vec<Name>,
 }
 
-pub struct Unapplied {
+pub(crate) struct Unapplied {
     view: View,
     by_pod: Mutex<HashMap<Key, Commits>>,
 }
 
 /// Whether an operation is one of those that write a new file, and that nothing reads back at once.
-pub fn can_defer(operation: &Operation) -> bool {
+pub(crate) fn can_defer(operation: &Operation) -> bool {
     matches!(
         operation,
         Operation::File(FileOp::Create { .. }) | Operation::Replace { .. } | Operation::EndLease(_)
@@ -32,11 +32,11 @@ fn is_awaited(commit: Seen, replica: Seen) -> bool {
 }
 
 impl Unapplied {
-    pub fn new(view: View) -> Self {
+    pub(crate) fn new(view: View) -> Self {
         Self { view, by_pod: Mutex::default() }
     }
 
-    pub fn note(&self, pod: &Key, revision: Revision, operations: &[Operation]) {
+    pub(crate) fn note(&self, pod: &Key, revision: Revision, operations: &[Operation]) {
         let replica = self.view.seen();
         let last = Seen { revision, ..replica };
         let mut by_pod = locked(&self.by_pod);
@@ -50,12 +50,12 @@ impl Unapplied {
     }
 
     /// Whether the replica may still lack a file of this name that the pod has created.
-    pub fn may_create(&self, pod: &Key, name: &Name) -> bool {
+    pub(crate) fn may_create(&self, pod: &Key, name: &Name) -> bool {
         locked(&self.by_pod).get(pod).is_some_and(|commits| commits.created.contains(name))
     }
 
     /// Waits until the replica shows all that the pod has committed.
-    pub async fn wait(&self, pod: &Key) {
+    pub(crate) async fn wait(&self, pod: &Key) {
         let Some(last) = locked(&self.by_pod).get(pod).map(|commits| commits.last) else { return };
         self.view.ask_for(last.revision);
         let mut revisions = self.view.subscribe();

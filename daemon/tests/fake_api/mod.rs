@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub(crate) struct Asked {
     pub method: String,
     /// Path and query.
     pub target: String,
@@ -39,14 +39,14 @@ struct Kept {
 type Shared = Arc<Mutex<Kept>>;
 
 /// Stops when it is dropped.
-pub struct FakeApi {
+pub(crate) struct FakeApi {
     kept: Shared,
     dir: tempfile::TempDir,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<std::thread::JoinHandle<()>>,
 }
 
-pub fn write_kubeconfig(dir: &Path, address: SocketAddr) {
+pub(crate) fn write_kubeconfig(dir: &Path, address: SocketAddr) {
     write_config(dir, json!({"server": format!("http://{address}")}));
 }
 
@@ -60,14 +60,14 @@ fn write_config(dir: &Path, cluster: Value) {
 
 impl FakeApi {
     /// Without TLS, which one test is enough for.
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self::serve(write_kubeconfig, |router, listener| async {
             axum::serve(listener, router).await.unwrap()
         })
     }
 
     /// As a daemon serves it: a CA of its own, and a certificate for the name `gaggle` alone.
-    pub fn start_with_tls() -> Self {
+    pub(crate) fn start_with_tls() -> Self {
         let (ca, acceptor) = tls::identity();
         let ca = base64::engine::general_purpose::STANDARD.encode(ca);
         Self::serve(
@@ -106,33 +106,33 @@ impl FakeApi {
         Self { kept, dir, stop: Some(stop), thread: Some(thread) }
     }
 
-    pub fn data_dir(&self) -> &Path {
+    pub(crate) fn data_dir(&self) -> &Path {
         self.dir.path()
     }
 
-    pub fn put(&self, path: &str, object: Value) {
+    pub(crate) fn put(&self, path: &str, object: Value) {
         self.kept.lock().unwrap().objects.insert(path.to_owned(), object);
     }
 
     /// The next watch reports this.
-    pub fn event(&self, event: Value) {
+    pub(crate) fn event(&self, event: Value) {
         self.kept.lock().unwrap().events.push(event);
     }
 
-    pub fn warn(&self, warning: &str) {
+    pub(crate) fn warn(&self, warning: &str) {
         self.kept.lock().unwrap().warning = Some(warning.to_owned());
     }
 
-    pub fn count(&self, method: &str) -> usize {
+    pub(crate) fn count(&self, method: &str) -> usize {
         self.kept.lock().unwrap().asked.iter().filter(|asked| asked.method == method).count()
     }
 
-    pub fn last(&self, method: &str) -> Asked {
+    pub(crate) fn last(&self, method: &str) -> Asked {
         let kept = self.kept.lock().unwrap();
         kept.asked.iter().rev().find(|asked| asked.method == method).unwrap().clone()
     }
 
-    pub fn received_bytes(&self) -> usize {
+    pub(crate) fn received_bytes(&self) -> usize {
         self.kept.lock().unwrap().asked.iter().map(|asked| asked.body_bytes).max().unwrap_or(0)
     }
 }

@@ -7,7 +7,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 /// The authority's certificate (PEM), and what proves to be `gaggle` under it.
-pub fn identity() -> (String, TlsAcceptor) {
+pub(super) fn identity() -> (String, TlsAcceptor) {
     let ca_key = rcgen::KeyPair::generate().unwrap();
     let mut ca = rcgen::CertificateParams::new(Vec::new()).unwrap();
     ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -26,7 +26,7 @@ pub fn identity() -> (String, TlsAcceptor) {
     (ca_certificate.pem(), TlsAcceptor::from(Arc::new(config)))
 }
 
-pub struct TlsListener {
+pub(super) struct TlsListener {
     pub listener: TcpListener,
     pub acceptor: TlsAcceptor,
 }

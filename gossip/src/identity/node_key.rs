@@ -59,7 +59,7 @@ impl NodeKey {
 
     /// The public name of this node, derived from its key.
     #[must_use]
-    pub fn peer_id(&self) -> PeerId {
+    pub(crate) fn peer_id(&self) -> PeerId {
         self.0.public().to_peer_id()
     }
 

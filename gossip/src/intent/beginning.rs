@@ -12,7 +12,7 @@ use std::num::NonZeroU64;
 
 /// A document's first change, which puts each of these keys once. It equals the result of a transaction on an empty document, but
 /// needs no document.
-pub fn of(actor: ActorId, put: impl Iterator<Item = (String, ScalarValue)>) -> Change {
+pub(super) fn of(actor: ActorId, put: impl Iterator<Item = (String, ScalarValue)>) -> Change {
     let operations = put.map(|(key, value)| legacy::Op {
         action: legacy::OpType::Put(value),
         obj: legacy::ObjectId::Root,
@@ -37,7 +37,7 @@ pub fn of(actor: ActorId, put: impl Iterator<Item = (String, ScalarValue)>) -> C
 /// Whether this is a whole object as [`prepare`](super::document::Document::prepare) writes it into an empty document: each field
 /// put once, in automerge's canonical form. Automerge accepts such a change and returns it unaltered. `false` does not mean that
 /// the change is invalid.
-pub fn is_one(change: &Change) -> bool {
+pub(super) fn is_one(change: &Change) -> bool {
     if !change.deps().is_empty() || change.start_op().get() != 1 || !change.extra_bytes().is_empty() {
         return false;
     }
@@ -57,7 +57,7 @@ pub fn is_one(change: &Change) -> bool {
 }
 
 /// The first change, if the saved document consists of only that. Such a document need not be unpacked.
-pub fn read(saved: &[u8]) -> Option<Change> {
+pub(super) fn read(saved: &[u8]) -> Option<Change> {
     let first = vet::change(saved).ok()?;
     caught(|| is_one(&first)).unwrap_or_default().then_some(first)
 }

@@ -10,7 +10,7 @@ use super::index::{Hash, bucket_of};
 const BUSY_PER_COMPARISON: usize = 4;
 
 /// The history of comparisons with one peer. For a new peer, no bucket counts as busy.
-pub struct Busy {
+pub(super) struct Busy {
     /// This node's hashes at the last comparison.
     before: Vec<Hash>,
     /// The bucket at which the rotation continues.
@@ -19,12 +19,12 @@ pub struct Busy {
 
 impl Busy {
     /// The rotation starts at a different bucket for each peer, so that many peers find a lost change sooner.
-    pub fn new(peer: &str) -> Self {
+    pub(super) fn new(peer: &str) -> Self {
         Self { before: Vec::new(), turn: bucket_of(peer) }
     }
 
     /// The buckets to go through, given all hashes of both sides.
-    pub fn choose(&mut self, ours: &[Hash], theirs: &[Hash]) -> Vec<u8> {
+    pub(super) fn choose(&mut self, ours: &[Hash], theirs: &[Hash]) -> Vec<u8> {
         let differs = |other: &[Hash], bucket: u8| {
             other.get(usize::from(bucket)).is_some_and(|hash| *hash != ours[usize::from(bucket)])
         };

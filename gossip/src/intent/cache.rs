@@ -9,14 +9,14 @@ use std::sync::Arc;
 const CACHED: usize = 256;
 
 #[derive(Default)]
-pub struct Cache {
+pub(crate) struct Cache {
     states: HashMap<DocKey, (u64, Arc<State>)>,
     by_use: BTreeMap<u64, DocKey>,
     uses: u64,
 }
 
 impl Cache {
-    pub fn get(&mut self, key: &str) -> Option<Arc<State>> {
+    pub(super) fn get(&mut self, key: &str) -> Option<Arc<State>> {
         let (used, state) = self.states.get_mut(key)?;
         if let Some(key) = self.by_use.remove(used) {
             self.uses += 1;
@@ -26,7 +26,7 @@ impl Cache {
         Some(state.clone())
     }
 
-    pub fn put(&mut self, key: DocKey, state: Arc<State>) {
+    pub(super) fn put(&mut self, key: DocKey, state: Arc<State>) {
         self.remove(&key);
         self.uses += 1;
         self.by_use.insert(self.uses, key.clone());
@@ -38,7 +38,7 @@ impl Cache {
         }
     }
 
-    pub fn remove(&mut self, key: &str) {
+    pub(super) fn remove(&mut self, key: &str) {
         if let Some((used, _)) = self.states.remove(key) {
             self.by_use.remove(&used);
         }

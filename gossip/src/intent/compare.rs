@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 use tokio::time::timeout;
 
 /// The most wants in one request, and the most heads in them.
-pub const WANTS: usize = 512;
+pub(crate) const WANTS: usize = 512;
 const WANTED_HEADS: usize = 8192;
 /// How many calls may fail before the rest is left to the next comparison. One glitch must not cost the whole round, nor a dead
 /// peer one call per bucket.
@@ -21,7 +21,7 @@ const LOST_CALLS: usize = 8;
 
 /// Why a comparison with a peer ended early.
 #[derive(Debug, thiserror::Error)]
-pub enum CompareError {
+pub(super) enum CompareError {
     #[error("the peer cannot be reached: {0}")]
     Call(String),
     #[error("the peer does not answer in time")]
@@ -46,7 +46,7 @@ async fn call(peers: &impl Peers, peer: &str, question: &Question) -> Result<Ans
 }
 
 /// Compares with the peer, pulls what this node lacks and pushes what the peer lacks, of the buckets that `busy` chooses.
-pub async fn compare(
+pub(super) async fn compare(
     intent: &Intent,
     peers: &impl Peers,
     peer: &str,

@@ -22,11 +22,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
 /// The largest object, as JSON. (etcd takes 1.5 MiB in a request; a ConfigMap may hold 1 MiB.)
-pub const MAX_JSON_BYTES: usize = 3 * 1024 * 1024;
+pub(crate) const MAX_JSON_BYTES: usize = 3 * 1024 * 1024;
 /// How many changes may wait for others that they depend on, and their bytes. Anti-entropy delivers in order, so
 /// that only broadcasts that overtook each other wait.
-pub const MAX_PENDING: usize = 64;
-pub const MAX_PENDING_BYTES: usize = 2 * MAX_CHANGE_BYTES;
+pub(crate) const MAX_PENDING: usize = 64;
+pub(crate) const MAX_PENDING_BYTES: usize = 2 * MAX_CHANGE_BYTES;
 
 /// When the object was deleted, in milliseconds since 1970. Not a path of the tree, so no field can be it.
 const DELETED_AT: &str = "!deleted-at";
@@ -38,7 +38,7 @@ const ENDED: &str = "!ended/";
 /// Stands for objects that are not listed, since there were too many.
 const ENDED_OTHERS: &str = "!ended/others";
 /// The most objects of one name that are listed, of some twenty bytes each.
-pub const MAX_ENDED: usize = 256;
+pub(crate) const MAX_ENDED: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DocumentError {
@@ -215,7 +215,7 @@ impl Document {
     }
 
     /// Whether there is a [`value`](Self::value).
-    pub fn has_object(&self) -> bool {
+    pub(crate) fn has_object(&self) -> bool {
         if self.is_packed() {
             return true;
         }
@@ -224,7 +224,7 @@ impl Document {
     }
 
     /// When the object was deleted. `None` if it was not, or was also created concurrently with the deletion.
-    pub fn deleted_at_ms(&self) -> Option<u64> {
+    pub(crate) fn deleted_at_ms(&self) -> Option<u64> {
         if self.is_packed() {
             return None;
         }
@@ -245,7 +245,7 @@ impl Document {
 
     /// Whether an object of this name is not among those that have ended here, provided that the list is complete. An older
     /// version lists none, nor does a node that began an incarnation without a copy of the previous one.
-    pub fn is_stranger(&self, uid: &str) -> bool {
+    pub(crate) fn is_stranger(&self, uid: &str) -> bool {
         let (mut known, ended) = (false, ended_key(uid));
         for key in self.ended() {
             if key == ended || key == ENDED_OTHERS {

@@ -8,20 +8,20 @@ const TOMBSTONE: u8 = 1;
 const HEADER_BYTES: usize = 6;
 
 /// The largest single automerge change: an object of 3 MiB with the paths of its fields.
-pub const MAX_CHANGE_BYTES: usize = 4 * 1024 * 1024;
+pub(crate) const MAX_CHANGE_BYTES: usize = 4 * 1024 * 1024;
 /// The largest frame: any one change fits, with the header.
 pub const MAX_FRAME_BYTES: usize = MAX_CHANGE_BYTES + 64;
 /// The most changes in one frame, so that a frame of empty changes stays cheap.
-pub const MAX_CHANGES: usize = 4096;
+pub(crate) const MAX_CHANGES: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Frame<'a> {
+pub(super) struct Frame<'a> {
     pub incarnation: u32,
     pub body: Body<'a>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Body<'a> {
+pub(super) enum Body<'a> {
     /// Raw automerge changes, each after those that it depends on.
     Changes(Vec<&'a [u8]>),
     /// This incarnation and all before it are gone for good; `at_ms` is when the object was deleted.
@@ -48,7 +48,7 @@ pub enum FrameError {
 }
 
 impl<'a> Frame<'a> {
-    pub fn decode(bytes: &'a [u8]) -> Result<Self, FrameError> {
+    pub(super) fn decode(bytes: &'a [u8]) -> Result<Self, FrameError> {
         if bytes.len() > MAX_FRAME_BYTES {
             return Err(FrameError::TooLong(bytes.len()));
         }
@@ -85,7 +85,7 @@ impl<'a> Frame<'a> {
         Ok(Self { incarnation, body })
     }
 
-    pub fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![Formats::current().written, CHANGES];
         bytes.extend(self.incarnation.to_be_bytes());
         match &self.body {

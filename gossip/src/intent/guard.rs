@@ -4,6 +4,6 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// What `run` returns, `None` if it panicked. The caller drops whatever `run` may have left half done.
-pub fn caught<T>(run: impl FnOnce() -> T) -> Option<T> {
+pub(crate) fn caught<T>(run: impl FnOnce() -> T) -> Option<T> {
     catch_unwind(AssertUnwindSafe(run)).ok()
 }

@@ -9,9 +9,9 @@ use super::{DocKey, IntentError, store};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// A key's new state and summary.
-pub type Dirty = (DocKey, Option<(Arc<State>, Summary)>);
+pub(super) type Dirty = (DocKey, Option<(Arc<State>, Summary)>);
 
-pub struct Held {
+pub(super) struct Held {
     pub(super) store: Store,
     index: Mutex<Index>,
     /// When both locks are needed, this one is taken first.
@@ -19,16 +19,16 @@ pub struct Held {
 }
 
 impl Held {
-    pub fn new(store: Store, summaries: Vec<(DocKey, Summary)>) -> Self {
+    pub(super) fn new(store: Store, summaries: Vec<(DocKey, Summary)>) -> Self {
         Self { store, index: Mutex::new(Index::new(summaries)), cache: Mutex::default() }
     }
 
-    pub fn index(&self) -> MutexGuard<'_, Index> {
+    pub(super) fn index(&self) -> MutexGuard<'_, Index> {
         lock(&self.index)
     }
 
     /// What the key holds.
-    pub fn state(&self, key: &str) -> Result<Option<Arc<State>>, StoreError> {
+    pub(super) fn state(&self, key: &str) -> Result<Option<Arc<State>>, StoreError> {
         let changes = {
             let index = self.index();
             if index.get(key).is_none() {
@@ -49,7 +49,7 @@ impl Held {
     }
 
     /// Writes all of it or nothing; on disk when it returns, and seen from then on. `None` is forgotten.
-    pub fn write(&self, dirty: Vec<Dirty>) -> Result<(), IntentError> {
+    pub(super) fn write(&self, dirty: Vec<Dirty>) -> Result<(), IntentError> {
         let record = |next: &Option<(Arc<State>, Summary)>| {
             next.as_ref().map(|(state, summary)| store::encode(state, summary)).transpose()
         };

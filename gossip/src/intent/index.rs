@@ -10,12 +10,12 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
-pub const BUCKETS: usize = 256;
+pub(crate) const BUCKETS: usize = 256;
 
 /// How many changes the journal holds. A caller that is further behind scans everything.
 const JOURNAL: usize = 8192;
 
-pub type Hash = [u8; 32];
+pub(super) type Hash = [u8; 32];
 
 #[derive(Default)]
 struct Bucket {
@@ -23,7 +23,7 @@ struct Bucket {
     hash: Hash,
 }
 
-pub struct Index {
+pub(super) struct Index {
     buckets: Vec<Bucket>,
     documents: usize,
     /// The most recently changed keys, oldest first.
@@ -33,7 +33,7 @@ pub struct Index {
 }
 
 impl Index {
-    pub fn new(summaries: Vec<(DocKey, Summary)>) -> Self {
+    pub(super) fn new(summaries: Vec<(DocKey, Summary)>) -> Self {
         let mut buckets = Vec::new();
         buckets.resize_with(BUCKETS, Bucket::default);
         let mut index = Self { buckets, documents: 0, journal: VecDeque::new(), changes: 0 };
@@ -44,15 +44,15 @@ impl Index {
     }
 
     /// How many keys there are, dead ones too.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.documents
     }
 
-    pub fn get(&self, key: &str) -> Option<&Summary> {
+    pub(super) fn get(&self, key: &str) -> Option<&Summary> {
         self.buckets[usize::from(bucket_of(key))].documents.get(key)
     }
 
-    pub fn set(&mut self, key: DocKey, summary: Option<Summary>) {
+    pub(super) fn set(&mut self, key: DocKey, summary: Option<Summary>) {
         let bucket = &mut self.buckets[usize::from(bucket_of(&key))];
         for summary in
             bucket.documents.get(&key).into_iter().chain(&summary).filter(|summary| is_known(summary))
@@ -72,32 +72,32 @@ impl Index {
     }
 
     /// How many changes there have been since this node started.
-    pub fn changes(&self) -> u64 {
+    pub(super) fn changes(&self) -> u64 {
         self.changes
     }
 
     /// The keys changed after the first `changes` changes; `None` if the journal is too short.
-    pub fn changed_since(&self, changes: u64) -> Option<impl Iterator<Item = &DocKey>> {
+    pub(crate) fn changed_since(&self, changes: u64) -> Option<impl Iterator<Item = &DocKey>> {
         let newer = usize::try_from(self.changes.checked_sub(changes)?).ok()?;
         let from = self.journal.len().checked_sub(newer)?;
         Some(self.journal.range(from..))
     }
 
     /// Everything, by bucket and key.
-    pub fn iter(&self) -> impl Iterator<Item = (&DocKey, &Summary)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&DocKey, &Summary)> {
         self.buckets.iter().flat_map(|bucket| &bucket.documents)
     }
 
-    pub fn hashes(&self) -> Vec<Hash> {
+    pub(crate) fn hashes(&self) -> Vec<Hash> {
         self.buckets.iter().map(|bucket| bucket.hash).collect()
     }
 
-    pub fn root(&self) -> Hash {
+    pub(super) fn root(&self) -> Hash {
         Sha256::digest(self.hashes().concat()).into()
     }
 
     /// One bucket's entries, by key, starting after `after`.
-    pub fn page<'a>(
+    pub(super) fn page<'a>(
         &'a self,
         bucket: u8,
         after: Option<&'a str>,
@@ -118,11 +118,11 @@ fn hash(key: &str, summary: &Summary) -> Hash {
     hash.finalize().into()
 }
 
-pub fn is_known(summary: &Summary) -> bool {
+pub(super) fn is_known(summary: &Summary) -> bool {
     summary.standing != Standing::Partial
 }
 
-pub fn bucket_of(key: &str) -> u8 {
+pub(crate) fn bucket_of(key: &str) -> u8 {
     Sha256::digest(key)[0]
 }
 

@@ -11,7 +11,7 @@ const MARK_KEYED: &[u8] = b"k";
 const MARK_ATOMIC: u8 = b'a';
 
 /// How a leaf is written.
-pub fn scalar(leaf: &Leaf) -> ScalarValue {
+pub(crate) fn scalar(leaf: &Leaf) -> ScalarValue {
     match leaf {
         Leaf::Null => ScalarValue::Null,
         Leaf::Bool(it) => ScalarValue::Boolean(*it),
@@ -34,12 +34,12 @@ pub fn scalar(leaf: &Leaf) -> ScalarValue {
 }
 
 /// The leaf that a value is; `None` for what we never write.
-pub fn leaf(value: ValueRef<'_>) -> Option<Leaf> {
+pub(super) fn leaf(value: ValueRef<'_>) -> Option<Leaf> {
     value_leaf(&value.into_value())
 }
 
 /// As [`leaf`], of a value that is held already.
-pub fn value_leaf(value: &automerge::Value<'_>) -> Option<Leaf> {
+pub(crate) fn value_leaf(value: &automerge::Value<'_>) -> Option<Leaf> {
     let scalar = match value {
         automerge::Value::Scalar(scalar) => scalar.as_ref(),
         automerge::Value::Object(_) => return None,

@@ -9,7 +9,7 @@ use super::Heads;
 const KIND: &[u8; 28] = b"gaggle document incarnation:";
 
 /// Adds the incarnation's mark to a document's heads. Empty heads stay empty.
-pub fn marked(incarnation: u32, mut heads: Heads) -> Heads {
+pub(super) fn marked(incarnation: u32, mut heads: Heads) -> Heads {
     if !heads.is_empty() {
         let mut mark = [0; 32];
         mark[..28].copy_from_slice(KIND);
@@ -21,7 +21,7 @@ pub fn marked(incarnation: u32, mut heads: Heads) -> Heads {
 }
 
 /// The incarnation, if marked, and the heads themselves.
-pub fn unmarked(heads: &[[u8; 32]]) -> (Option<u32>, Heads) {
+pub(crate) fn unmarked(heads: &[[u8; 32]]) -> (Option<u32>, Heads) {
     let incarnation = |head: &[u8; 32]| {
         let (kind, [a, b, c, d]) = head.split_first_chunk::<28>()? else { return None };
         (kind == KIND).then(|| u32::from_be_bytes([*a, *b, *c, *d]))

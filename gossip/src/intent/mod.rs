@@ -35,7 +35,7 @@ mod samples;
 #[cfg(test)]
 mod tests;
 
-pub use document::{Conflict, DocumentError, MAX_JSON_BYTES};
+pub use document::{Conflict, DocumentError};
 pub use frame::{FrameError, MAX_FRAME_BYTES};
 pub use schema::{KeyField, KubernetesLists, Schema};
 pub use state::{PrepareError, Wanted};

@@ -7,7 +7,7 @@ const GAP: i64 = 1 << 20;
 
 /// Numbers for a list's items in their wanted order, from the numbers that they have now (`None`: a new item).
 /// Strictly increasing. The numbers there are stay, unless they contradict the order or leave no room.
-pub fn assign(current: &[Option<i64>]) -> Vec<i64> {
+pub(super) fn assign(current: &[Option<i64>]) -> Vec<i64> {
     keep(current).unwrap_or_else(|| (0..).step_by(GAP as usize).take(current.len()).collect())
 }
 

@@ -13,18 +13,18 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 /// A query, which sends its own answer.
-pub type Job = Box<dyn FnOnce(&Reader) + Send>;
+pub(super) type Job = Box<dyn FnOnce(&Reader) + Send>;
 
 /// The changes that a peer lacks, up to the budget.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Sent {
+pub(super) struct Sent {
     /// A key, the frame, and whether nothing is missing after it.
     pub frames: Vec<(DocKey, Vec<u8>, bool)>,
     /// How many of the wants were looked at.
     pub answered: usize,
 }
 
-pub struct Reader {
+pub(super) struct Reader {
     pub held: Arc<Held>,
     pub schema: Arc<dyn Schema>,
     pub actor: String,
@@ -32,7 +32,7 @@ pub struct Reader {
 
 impl Reader {
     /// Answers until the last sender is gone.
-    pub fn run(&self, mut jobs: mpsc::Receiver<Job>) {
+    pub(super) fn run(&self, mut jobs: mpsc::Receiver<Job>) {
         while let Some(job) = jobs.blocking_recv() {
             // If a query fails, its caller sees a closed channel.
             _ = self.answer(job);
@@ -40,7 +40,7 @@ impl Reader {
     }
 
     /// `None` if it panicked.
-    pub fn answer<T>(&self, question: impl FnOnce(&Self) -> T) -> Option<T> {
+    pub(super) fn answer<T>(&self, question: impl FnOnce(&Self) -> T) -> Option<T> {
         let answer = caught(|| question(self));
         if answer.is_none() {
             tracing::error!("a read of the document store panicked");
@@ -49,7 +49,7 @@ impl Reader {
     }
 
     /// See [`state::change`].
-    pub fn prepare(
+    pub(super) fn prepare(
         &self,
         key: &str,
         wanted: &Wanted,
@@ -67,19 +67,19 @@ impl Reader {
     }
 
     /// See [`state::restate`].
-    pub fn restate(&self, key: &str) -> Result<Option<Change>, IntentError> {
+    pub(super) fn restate(&self, key: &str) -> Result<Option<Change>, IntentError> {
         let change = state::restate(self.held.state(key)?.as_deref(), &self.actor, &*self.schema);
         change.map_err(|source| IntentError::Prepare { key: key.to_owned(), source })
     }
 
     /// The document's object; `None` if it is deleted or absent.
-    pub fn value(&self, key: &str) -> Result<Option<Value>, IntentError> {
+    pub(super) fn value(&self, key: &str) -> Result<Option<Value>, IntentError> {
         Ok(self.held.state(key)?.and_then(|state| state.value(&*self.schema)))
     }
 
     /// The document's heads, if it contains all of these or is of a later incarnation. `incarnation` is that of the given heads,
     /// if known.
-    pub fn beyond(
+    pub(super) fn beyond(
         &self,
         key: &str,
         incarnation: Option<u32>,
@@ -88,7 +88,7 @@ impl Reader {
         Ok(state::beyond(self.held.state(key)?.as_deref(), incarnation, heads))
     }
 
-    pub fn conflicts(&self, key: &str, since: &Heads) -> Result<Vec<Conflict>, IntentError> {
+    pub(super) fn conflicts(&self, key: &str, since: &Heads) -> Result<Vec<Conflict>, IntentError> {
         Ok(match self.held.state(key)?.as_deref() {
             Some(State::Document(document)) => document.conflicts(since),
             Some(State::Tombstoned { .. }) | None => Vec::new(),
@@ -96,7 +96,7 @@ impl Reader {
     }
 
     /// The changes missing from these versions, up to the budget.
-    pub fn since(&self, wants: &[Want], budget: usize) -> Result<Sent, IntentError> {
+    pub(super) fn since(&self, wants: &[Want], budget: usize) -> Result<Sent, IntentError> {
         let mut sent = Sent::default();
         let mut bytes = 0;
         for want in wants {

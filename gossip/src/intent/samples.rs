@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use serde_json::{Map, Value, json};
 
 /// A Deployment with the lists that people edit from two sides.
-pub fn deployment() -> Value {
+pub(super) fn deployment() -> Value {
     json!({
         "apiVersion": "apps/v1",
         "kind": "Deployment",
@@ -28,7 +28,7 @@ pub fn deployment() -> Value {
 }
 
 /// `object` with the value at a JSON pointer replaced (the parent must be there).
-pub fn with(object: &Value, pointer: &str, value: Value) -> Value {
+pub(super) fn with(object: &Value, pointer: &str, value: Value) -> Value {
     let mut object = object.clone();
     let (parent, name) = pointer.rsplit_once('/').unwrap();
     match object.pointer_mut(parent).unwrap() {
@@ -72,7 +72,7 @@ fn scalar() -> impl Strategy<Value = Value> {
 }
 
 /// Any JSON object that is wholly intent: weird names, lists that are almost keyed, every kind of number.
-pub fn object() -> impl Strategy<Value = Value> {
+pub(super) fn object() -> impl Strategy<Value = Value> {
     let value = scalar().prop_recursive(5, 60, 6, |inner| {
         prop_oneof![
             prop::collection::vec(inner.clone(), 0..4).prop_map(Value::from),

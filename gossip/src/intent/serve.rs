@@ -5,7 +5,7 @@ use super::compare::WANTS;
 use super::wire::{Answer, BUDGET_BYTES, Question, decode, encode};
 
 /// Serves a peer's request.
-pub async fn answer(intent: &Intent, request: &[u8]) -> Vec<u8> {
+pub(super) async fn answer(intent: &Intent, request: &[u8]) -> Vec<u8> {
     let answer = match decode(request) {
         Ok(question) => serve(intent, question).await,
         Err(error) => Answer::Refused(error.to_string()),

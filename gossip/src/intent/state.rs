@@ -19,13 +19,13 @@ use serde_json::{Map, Value, json};
 
 /// How long the document of a deleted object is kept, so that edits that were made without knowing of the deletion
 /// still merge with it.
-pub const TOMBSTONE_AFTER_MS: u64 = 24 * 60 * 60 * 1000;
+pub(crate) const TOMBSTONE_AFTER_MS: u64 = 24 * 60 * 60 * 1000;
 /// How long a tombstone is valid: longer than a desktop stays switched off over the holidays. A node that returns later
 /// resurrects its copy of the object.
-pub const TOMBSTONE_COUNTS_MS: u64 = 60 * 24 * 60 * 60 * 1000;
+pub(crate) const TOMBSTONE_COUNTS_MS: u64 = 60 * 24 * 60 * 60 * 1000;
 /// A tombstone is kept longer than it is valid, so that nodes with different clocks agree that it has expired before the first of
 /// them forgets it.
-pub const TOMBSTONE_KEPT_MS: u64 = TOMBSTONE_COUNTS_MS + 60 * 60 * 1000;
+pub(crate) const TOMBSTONE_KEPT_MS: u64 = TOMBSTONE_COUNTS_MS + 60 * 60 * 1000;
 
 /// How far the incarnation of a confidential object advances when it ends or is created again, so that this wins over the
 /// edits of another partition, which advance it by one each.
@@ -87,7 +87,7 @@ impl State {
     }
 
     /// The heads with their incarnation's mark.
-    pub fn marked_heads(&self) -> Heads {
+    pub(crate) fn marked_heads(&self) -> Heads {
         mark::marked(self.incarnation(), self.heads())
     }
 
@@ -99,7 +99,7 @@ impl State {
     }
 
     /// Whether it holds an object that is not deleted.
-    pub fn is_live(&self) -> bool {
+    pub(crate) fn is_live(&self) -> bool {
         matches!(self, Self::Document(document) if !document.is_empty() && document.deleted_at_ms().is_none())
     }
 
@@ -118,7 +118,7 @@ impl State {
 
 /// The change that applies the difference between `before` and `after` to `state`, and the resulting heads. A deleted object
 /// stays deleted: a deletion wins over edits.
-pub fn prepare_edit(
+pub(super) fn prepare_edit(
     state: Option<&State>,
     author: &str,
     before: &Value,
@@ -150,7 +150,7 @@ fn prepare_in(
 ///
 /// A copy of the same incarnation has ended too if it lacks the `noted` heads or has no later change: a controller deleted the
 /// object, and no client has written to it since.
-pub fn ended(state: Option<&State>, noted: &Noted, now_ms: u64) -> Option<State> {
+pub(super) fn ended(state: Option<&State>, noted: &Noted, now_ms: u64) -> Option<State> {
     let (incarnation, heads) = mark::unmarked(&noted.heads);
     let incarnation = incarnation?;
     let over = match state {
@@ -172,7 +172,7 @@ fn is_behind(state: Option<&State>, noted: &Noted) -> bool {
 }
 
 /// The change that brings `state` to `object` (`None`: deleted), and the heads afterwards.
-pub fn prepare(
+pub(super) fn prepare(
     state: Option<&State>,
     author: &str,
     object: Option<&Value>,
@@ -212,7 +212,7 @@ pub fn prepare(
 }
 
 /// The change that replaces a document by one that says the same and has no history; `None` if it has none.
-pub fn restate(
+pub(super) fn restate(
     state: Option<&State>,
     author: &str,
     schema: &dyn Schema,
@@ -249,7 +249,7 @@ const LIGHT: (usize, usize) = (256, 16 * 1024);
 
 impl Wanted {
     /// Whether its change is cheap to prepare, if there is no document yet.
-    pub fn is_light(&self) -> bool {
+    pub(crate) fn is_light(&self) -> bool {
         let mut left = LIGHT;
         match self {
             Self::Whole(None) => true,
@@ -287,7 +287,7 @@ fn identity_of(object: &Value) -> Value {
 }
 
 /// The change that applies the request to `state`, and its base. `noted`: the heads from which the object was last committed.
-pub fn change(
+pub(super) fn change(
     state: Option<&State>,
     author: &str,
     wanted: &Wanted,
@@ -325,7 +325,7 @@ pub fn change(
 }
 
 /// What a key holds after a frame; `None` if that is what it held before.
-pub fn apply(
+pub(super) fn apply(
     state: Option<&State>,
     frame: &Frame<'_>,
     schema: &dyn Schema,
@@ -422,13 +422,13 @@ fn counts(at_ms: u64, now_ms: u64) -> bool {
 
 /// How a key's state changes with age.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ageing {
+pub(crate) enum Ageing {
     Stays,
     Tombstone { at_ms: u64 },
     Forget,
 }
 
-pub fn ageing(standing: Standing, now_ms: u64) -> Ageing {
+pub(crate) fn ageing(standing: Standing, now_ms: u64) -> Ageing {
     match standing {
         Standing::Deleted { at_ms } if now_ms >= at_ms.saturating_add(TOMBSTONE_AFTER_MS) => {
             Ageing::Tombstone { at_ms }
@@ -440,7 +440,7 @@ pub fn ageing(standing: Standing, now_ms: u64) -> Ageing {
 
 /// A key's heads, if it contains these heads (of that incarnation, if known) or is of a later incarnation. A tombstone has
 /// forgotten them, and contains all.
-pub fn beyond(state: Option<&State>, incarnation: Option<u32>, heads: &[[u8; 32]]) -> Option<Beyond> {
+pub(super) fn beyond(state: Option<&State>, incarnation: Option<u32>, heads: &[[u8; 32]]) -> Option<Beyond> {
     let Some(state) = state else {
         return heads.is_empty().then(|| Beyond { heads: Heads::new(), anew: false });
     };
@@ -460,7 +460,12 @@ pub fn beyond(state: Option<&State>, incarnation: Option<u32>, heads: &[[u8; 32]
 
 /// The frame that brings a peer closer to `state`, which has `heads` of `incarnation` (0: nothing); and whether
 /// nothing is missing afterwards. `None` if the peer lacks nothing.
-pub fn since(state: &State, incarnation: u32, heads: &[[u8; 32]], budget: usize) -> Option<(Vec<u8>, bool)> {
+pub(super) fn since(
+    state: &State,
+    incarnation: u32,
+    heads: &[[u8; 32]],
+    budget: usize,
+) -> Option<(Vec<u8>, bool)> {
     if incarnation > state.incarnation() {
         return None;
     }

@@ -40,17 +40,17 @@ pub enum StoreError {
 
 /// What the index holds of one key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Summary {
+pub(super) struct Summary {
     pub incarnation: u32,
     pub heads: Heads,
     pub standing: Standing,
     /// Of the saved document with all its history.
-    pub saved_bytes: usize,
+    pub(crate) saved_bytes: usize,
 }
 
 impl Summary {
     /// The heads with their incarnation's mark.
-    pub fn marked_heads(&self) -> Heads {
+    pub(crate) fn marked_heads(&self) -> Heads {
         mark::marked(self.incarnation, self.heads.clone())
     }
 }
@@ -77,14 +77,14 @@ struct Place {
     opened: u64,
 }
 
-pub struct Store {
+pub(super) struct Store {
     place: RwLock<Place>,
     path: PathBuf,
 }
 
 impl Store {
     /// Opens the file, or begins it if there is none, and checks all of it. What is fsynced is there.
-    pub fn open(path: &Path) -> Result<(Self, Vec<(DocKey, Summary)>), StoreError> {
+    pub(super) fn open(path: &Path) -> Result<(Self, Vec<(DocKey, Summary)>), StoreError> {
         if !fs::exists(path).map_err(|source| open_error(path, source.into()))? {
             begin(path)?;
         }
@@ -96,7 +96,7 @@ impl Store {
     }
 
     /// Moves a damaged file to `PATH.damaged-1`, and an earlier such file on to `PATH.damaged-2`. Where it is now.
-    pub fn set_aside(path: &Path) -> Result<PathBuf, StoreError> {
+    pub(super) fn set_aside(path: &Path) -> Result<PathBuf, StoreError> {
         let place = |number: u8| {
             let mut name = path.as_os_str().to_owned();
             name.push(format!(".damaged-{number}"));
@@ -135,7 +135,7 @@ impl Store {
         Ok(Ok(summaries))
     }
 
-    pub fn read(&self, key: &str) -> Result<Option<State>, StoreError> {
+    pub(super) fn read(&self, key: &str) -> Result<Option<State>, StoreError> {
         let bytes = self.guarded(|database| {
             let table = match database.begin_read()?.open_table(DOCUMENTS) {
                 Ok(table) => table,
@@ -159,7 +159,7 @@ impl Store {
     }
 
     /// Writes all of it or nothing; on disk when it returns. `None` removes the record.
-    pub fn write<'a>(
+    pub(super) fn write<'a>(
         &self,
         records: impl Iterator<Item = (&'a DocKey, Option<Vec<u8>>)>,
     ) -> Result<(), StoreError> {
@@ -179,7 +179,7 @@ impl Store {
     }
 
     /// Replaces the file by a new one with the same records. Only for the thread that writes.
-    pub fn rewrite(&self) -> Result<(), StoreError> {
+    pub(super) fn rewrite(&self) -> Result<(), StoreError> {
         let fresh = fresh_path(&self.path);
         let copied = create(&fresh).and_then(|copy| {
             self.guarded(|database| {
@@ -316,7 +316,7 @@ fn corrupt(path: &Path, why: &str) -> StoreError {
 }
 
 /// The record of a state.
-pub fn encode(state: &State, summary: &Summary) -> Result<Vec<u8>, rmp_serde::encode::Error> {
+pub(super) fn encode(state: &State, summary: &Summary) -> Result<Vec<u8>, rmp_serde::encode::Error> {
     let record = match state {
         State::Tombstoned { .. } => RecordRef { summary, saved: Bytes::new(&[]), pending: Vec::new() },
         State::Document(document) => RecordRef {

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, timeout};
 
 /// How long one call may take: 4 MiB over a poor wireless link.
-pub const CALL_DEADLINE: Duration = Duration::from_secs(15);
+pub(crate) const CALL_DEADLINE: Duration = Duration::from_secs(15);
 /// How long one comparison may take. What remains is for the next one: a peer cannot keep us for ever.
 const COMPARISON_DEADLINE: Duration = Duration::from_secs(60);
 /// Peers compared per round, in rotation. Each passes on what it learns in its own rounds.

@@ -15,20 +15,20 @@ use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How deep an object may nest: what JSON parsers take by default.
-pub const MAX_DEPTH: usize = 128;
+pub(super) const MAX_DEPTH: usize = 128;
 /// The longest path. Kubernetes' longest names are 317 bytes, so this is a dozen of them in a row.
-pub const MAX_PATH_BYTES: usize = 8 * 1024;
+pub(crate) const MAX_PATH_BYTES: usize = 8 * 1024;
 /// The longest merge key of one item; a list with a longer one is kept as one value.
 const MAX_ITEM_KEY_BYTES: usize = 512;
 
-pub const ROOT: &str = ".";
+pub(super) const ROOT: &str = ".";
 /// The path of `metadata.uid`.
-pub const UID: &str = "./metadata/uid";
+pub(super) const UID: &str = "./metadata/uid";
 const ORDER: &str = "~o";
 
 /// What stands at one path.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Leaf {
+pub(super) enum Leaf {
     Null,
     Bool(bool),
     Int(i64),
@@ -42,7 +42,7 @@ pub enum Leaf {
     Atomic(Value),
 }
 
-pub type Leaves = BTreeMap<String, Leaf>;
+pub(super) type Leaves = BTreeMap<String, Leaf>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TreeError {
@@ -56,7 +56,7 @@ pub enum TreeError {
 
 /// The object as leaves, without fields that are never desired state (status and server-set counters). `current` are the
 /// document's leaves now: items that stay keep their position numbers.
-pub fn flatten(object: &Value, current: &Leaves, schema: &dyn Schema) -> Result<Leaves, TreeError> {
+pub(super) fn flatten(object: &Value, current: &Leaves, schema: &dyn Schema) -> Result<Leaves, TreeError> {
     let Value::Object(fields) = object else { return Err(TreeError::NotAnObject) };
     let mut flat = Flatten { leaves: Leaves::new(), current, schema, path: Vec::new() };
     flat.put(ROOT.to_owned(), Leaf::Map)?;
@@ -205,7 +205,7 @@ fn unescape(name: &str) -> String {
 }
 
 /// A path as people write it: `spec.template.spec.containers[web].image`. `None` for what is no field of the object.
-pub fn field_of(path: &str) -> Option<String> {
+pub(super) fn field_of(path: &str) -> Option<String> {
     let rest = path.strip_prefix(ROOT).filter(|rest| !rest.is_empty() && !rest.ends_with(ORDER))?;
     let mut field = String::new();
     let mut rest = rest;
@@ -225,7 +225,7 @@ pub fn field_of(path: &str) -> Option<String> {
 }
 
 /// What a leaf says by itself; `None` for the markers of maps and lists.
-pub fn leaf_value(leaf: Leaf) -> Option<Value> {
+pub(crate) fn leaf_value(leaf: Leaf) -> Option<Value> {
     Some(match leaf {
         Leaf::Null => Value::Null,
         Leaf::Bool(it) => it.into(),
@@ -240,7 +240,7 @@ pub fn leaf_value(leaf: Leaf) -> Option<Value> {
 
 /// The object that the leaves make, `None` if its own marker is not there. Leaves whose path is not understood are
 /// passed over, the same on every node.
-pub fn unflatten(leaves: &Leaves, schema: &dyn Schema) -> Option<Value> {
+pub(crate) fn unflatten(leaves: &Leaves, schema: &dyn Schema) -> Option<Value> {
     let mut root = Node::default();
     for (path, leaf) in leaves {
         root.place(path, leaf);

@@ -10,9 +10,9 @@ use super::tree::MAX_PATH_BYTES;
 use automerge::Change;
 
 /// The most operations of one change. An object of 3 MiB has some hundred thousand fields at most.
-pub const MAX_OPS: u64 = 400_000;
+pub(crate) const MAX_OPS: u64 = 400_000;
 /// Automerge counts operations of a document in a `u32`; half of that is more than any document lives to see.
-pub const MAX_OP_COUNTER: u64 = 1 << 31;
+pub(crate) const MAX_OP_COUNTER: u64 = 1 << 31;
 /// Concurrent heads that one change may merge.
 const MAX_DEPS: u64 = 4096;
 /// Actors are 16 bytes; automerge itself makes longer ones only for what we do not use.
@@ -25,14 +25,14 @@ const ACTION_DELETE: u64 = 3;
 
 /// Column ids are four bits above a compression bit and three bits of type.
 mod column {
-    pub const KEY_STRING: u64 = 0x15;
-    pub const INSERT: u64 = 0x34;
-    pub const ACTION: u64 = 0x42;
-    pub const VALUE_META: u64 = 0x56;
-    pub const VALUE: u64 = 0x57;
-    pub const PRED_COUNT: u64 = 0x70;
-    pub const PRED_ACTOR: u64 = 0x71;
-    pub const PRED_COUNTER: u64 = 0x73;
+    pub(crate) const KEY_STRING: u64 = 0x15;
+    pub(crate) const INSERT: u64 = 0x34;
+    pub(crate) const ACTION: u64 = 0x42;
+    pub(crate) const VALUE_META: u64 = 0x56;
+    pub(super) const VALUE: u64 = 0x57;
+    pub(crate) const PRED_COUNT: u64 = 0x70;
+    pub(crate) const PRED_ACTOR: u64 = 0x71;
+    pub(crate) const PRED_COUNTER: u64 = 0x73;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,12 +40,12 @@ mod column {
 pub struct Refused(pub &'static str);
 
 /// Whether peers will accept a change that this node has just made: it is well-formed, but may be too large.
-pub fn limits(bytes: &[u8]) -> Result<(), Refused> {
+pub(super) fn limits(bytes: &[u8]) -> Result<(), Refused> {
     scan(bytes).map(drop)
 }
 
 /// The change in these bytes, if it is one that we would have made.
-pub fn change(bytes: &[u8]) -> Result<Change, Refused> {
+pub(super) fn change(bytes: &[u8]) -> Result<Change, Refused> {
     if bytes.len() > MAX_CHANGE_BYTES {
         return Err(Refused("it is too long"));
     }

@@ -9,14 +9,14 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 /// What an answer aims at. One change that is larger than this goes alone.
-pub const BUDGET_BYTES: usize = 1024 * 1024;
+pub(crate) const BUDGET_BYTES: usize = 1024 * 1024;
 /// What a message may have at most, and so what a transport of ours must carry: the largest frame with its key.
 pub const MAX_MESSAGE_BYTES: usize = MAX_FRAME_BYTES + 64 * 1024;
 /// How deep messages nest, with room: hostile nesting would use up the stack.
 const MAX_DEPTH: usize = 16;
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Question {
+pub(super) enum Question {
     /// Is this the hash of all that you have?
     Compare { root: Hash },
     /// What is in this bucket, after this key?
@@ -28,7 +28,7 @@ pub enum Question {
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Answer {
+pub(super) enum Answer {
     Same,
     /// The hashes of the buckets.
     Differs(Vec<Hash>),
@@ -49,7 +49,7 @@ pub enum Answer {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum WireError {
+pub(super) enum WireError {
     #[error("it has {0} bytes, more than {MAX_MESSAGE_BYTES}")]
     TooLong(usize),
     #[error(
@@ -65,7 +65,7 @@ pub enum WireError {
     Write(#[source] rmp_serde::encode::Error),
 }
 
-pub fn encode(message: &impl Serialize) -> Result<Vec<u8>, WireError> {
+pub(super) fn encode(message: &impl Serialize) -> Result<Vec<u8>, WireError> {
     let mut bytes = vec![Formats::current().written];
     rmp_serde::encode::write(&mut bytes, message).map_err(WireError::Write)?;
     match bytes.len() {
@@ -74,7 +74,7 @@ pub fn encode(message: &impl Serialize) -> Result<Vec<u8>, WireError> {
     }
 }
 
-pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
     if bytes.len() > MAX_MESSAGE_BYTES {
         return Err(WireError::TooLong(bytes.len()));
     }

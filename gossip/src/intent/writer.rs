@@ -14,20 +14,20 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// How many frames go into one commit: enough that fsync no longer counts, few enough that the first waits briefly.
-pub const BATCH_FRAMES: usize = 1024;
+pub(crate) const BATCH_FRAMES: usize = 1024;
 /// The same in bytes, which bounds what a batch holds in memory.
 const BATCH_BYTES: usize = 16 * 1024 * 1024;
 /// The most keys of a node, dead ones too: ten times what a large lab has. A peer cannot fill the disk with names.
-pub const MAX_DOCUMENTS: usize = 200_000;
+pub(crate) const MAX_DOCUMENTS: usize = 200_000;
 /// The longest key: a resource, a namespace and a name of 253 bytes each.
-pub const MAX_KEY_BYTES: usize = 1024;
+pub(crate) const MAX_KEY_BYTES: usize = 1024;
 /// A document is reported when its history reaches this size, or exceeds [`HISTORY_RATIO`] times its object from
 /// [`HISTORY_SMALL_BYTES`] on: a client is writing data that belongs in the status.
 const HISTORY_BYTES: usize = 1024 * 1024;
 const HISTORY_RATIO: usize = 8;
 const HISTORY_SMALL_BYTES: usize = 64 * 1024;
 
-pub enum Request {
+pub(super) enum Request {
     Apply {
         frames: Vec<(DocKey, Vec<u8>)>,
         now_ms: u64,
@@ -58,7 +58,7 @@ struct Batch {
     bytes: usize,
 }
 
-pub struct Writer {
+pub(super) struct Writer {
     pub held: Arc<Held>,
     pub schema: Arc<dyn Schema>,
     pub changed: watch::Sender<u64>,
@@ -66,7 +66,7 @@ pub struct Writer {
 
 impl Writer {
     /// Serves requests until the last sender is gone.
-    pub fn run(self, mut requests: mpsc::Receiver<Request>) {
+    pub(super) fn run(self, mut requests: mpsc::Receiver<Request>) {
         while let Some(first) = requests.blocking_recv() {
             let mut batch = Batch::default();
             let mut next = Some(first);
@@ -211,7 +211,7 @@ impl Writer {
     }
 }
 
-pub fn check_key(key: &str) -> Result<(), IntentError> {
+pub(crate) fn check_key(key: &str) -> Result<(), IntentError> {
     if key.is_empty() || key.len() > MAX_KEY_BYTES {
         return Err(IntentError::Key { bytes: key.len() });
     }

@@ -52,7 +52,7 @@ pub struct MembershipConfig {
     /// half of it, one that is known to be slow after at most four times as much.
     pub patience: Duration,
     /// How long the dead stay on the roll. For the second half of it they are not told on any more.
-    pub dead_kept: Duration,
+    pub(crate) dead_kept: Duration,
 }
 
 impl MembershipConfig {

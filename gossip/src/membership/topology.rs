@@ -31,7 +31,7 @@ pub struct Topology {
 impl Topology {
     /// True unless one of the two says otherwise.
     #[must_use]
-    pub fn are_linked(&self, a: PeerId, b: PeerId) -> bool {
+    pub(crate) fn are_linked(&self, a: PeerId, b: PeerId) -> bool {
         let lacks =
             |one, other| self.missing_of(one).is_some_and(|links| links.contains(&fingerprint(other)));
         !lacks(&a, &b) && !lacks(&b, &a)

@@ -248,7 +248,7 @@ impl Transport {
     }
 
     /// Notes where a peer can be reached, as other members tell it. A new address is tried at once.
-    pub async fn add_address(&self, peer: PeerId, address: SocketAddr) {
+    pub(crate) async fn add_address(&self, peer: PeerId, address: SocketAddr) {
         if let Backend::Swarm { commands, .. } = &self.backend {
             // Closed means shut down, and then nobody wants the address.
             let _ = commands.send(Command::Learn { peer, address }).await;

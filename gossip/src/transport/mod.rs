@@ -38,7 +38,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use libp2p::PeerId;
 
-pub use address::{AddressError, DEFAULT_PORT, Target};
+pub use address::{AddressError, Target};
 pub use handle::Transport;
 pub use invitation::{Invitee, RedeemError, redeem};
 pub use memory::MemoryHub;

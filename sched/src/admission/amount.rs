@@ -7,26 +7,26 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// Amounts by resource name.
-pub type Amounts = BTreeMap<String, Amount>;
+pub(crate) type Amounts = BTreeMap<String, Amount>;
 
 /// An amount in thousandths, and what people wrote it in.
 #[derive(Clone, Copy, Debug)]
-pub struct Amount {
+pub(crate) struct Amount {
     pub millis: i128,
     format: Format,
 }
 
 impl Amount {
-    pub fn count(count: usize) -> Self {
+    pub(crate) fn count(count: usize) -> Self {
         Self::millis(i128::try_from(count).unwrap_or(i128::MAX / 1000) * 1000)
     }
 
-    pub fn millis(millis: i128) -> Self {
+    pub(crate) fn millis(millis: i128) -> Self {
         Self { millis, format: Format::Decimal }
     }
 
     /// What is no quantity counts as nothing: the API refuses such objects.
-    pub fn of(quantity: &Quantity) -> Self {
+    pub(crate) fn of(quantity: &Quantity) -> Self {
         let millis = quantity::millis(&quantity.0).unwrap_or(0);
         Self { millis, format: Format::of(&quantity.0) }
     }
@@ -37,7 +37,7 @@ impl Amount {
     }
 
     /// The sum, in the form of what was there first.
-    pub fn plus(self, other: Self) -> Self {
+    pub(crate) fn plus(self, other: Self) -> Self {
         let form = if self.millis == 0 { other } else { self };
         Self { millis: self.millis.saturating_add(other.millis), ..form }
     }
@@ -56,19 +56,19 @@ impl fmt::Display for Amount {
     }
 }
 
-pub fn amounts(quantities: Option<&BTreeMap<String, Quantity>>) -> Amounts {
+pub(crate) fn amounts(quantities: Option<&BTreeMap<String, Quantity>>) -> Amounts {
     quantities.into_iter().flatten().map(|(name, quantity)| (name.clone(), Amount::of(quantity))).collect()
 }
 
 /// Requests and limits of a container.
-pub fn of_container(resources: Option<&ResourceRequirements>) -> (Amounts, Amounts) {
+pub(crate) fn of_container(resources: Option<&ResourceRequirements>) -> (Amounts, Amounts) {
     let of = |field: fn(&ResourceRequirements) -> &Option<BTreeMap<String, Quantity>>| {
         amounts(resources.and_then(|resources| field(resources).as_ref()))
     };
     (of(|resources| &resources.requests), of(|resources| &resources.limits))
 }
 
-pub fn add(sum: &mut Amounts, more: &Amounts) {
+pub(crate) fn add(sum: &mut Amounts, more: &Amounts) {
     for (name, amount) in more {
         let total = sum.get(name).map_or(*amount, |before| before.plus(*amount));
         sum.insert(name.clone(), total);
@@ -76,7 +76,7 @@ pub fn add(sum: &mut Amounts, more: &Amounts) {
 }
 
 /// Raises each amount to what the other has of it.
-pub fn at_least(amounts: &mut Amounts, floor: &Amounts) {
+pub(crate) fn at_least(amounts: &mut Amounts, floor: &Amounts) {
     for (name, floor) in floor {
         let entry = amounts.entry(name.clone()).or_insert(*floor);
         if entry.millis < floor.millis {

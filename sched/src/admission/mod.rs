@@ -5,12 +5,12 @@
 //! who asks. Refusals have Kubernetes' words; whoever tells them adds what was refused.
 
 mod account;
-pub mod amount;
+pub(crate) mod amount;
 pub mod fields;
 mod limits;
 mod pod;
 mod priority;
-pub mod quota;
+pub(crate) mod quota;
 mod runtime_class;
 pub mod security;
 pub mod unprivileged;

@@ -196,7 +196,7 @@ pub fn give(key: &Key, spec: &mut Value, held: &mut Held) -> Result<(), Refusal>
 }
 
 /// Takes from a Service what `older` ones have, what nobody can have, and what is of no use to its type.
-pub fn take_back(spec: &mut Value, older: &Held) {
+pub(crate) fn take_back(spec: &mut Value, older: &Held) {
     let (needs_ip, needs_ports) = (needs_cluster_ip(spec), needs_node_ports(spec));
     let ip = text(&spec["clusterIP"]).to_owned();
     let is_free = |ip: u32| CLUSTER_IPS.has(ip) && !older.cluster_ips.contains(&ip);

@@ -13,24 +13,24 @@ pub const API_ADDRESS: u32 = NETWORK + 1;
 
 /// Numbers from `first` to `last`.
 #[derive(Debug)]
-pub struct Pool {
+pub(super) struct Pool {
     first: u32,
     last: u32,
     /// The first ones, so many, are given unasked only when no other is left: who names a number names a low one, as a rule.
     asked_for: u32,
 }
 
-pub const CLUSTER_IPS: Pool = Pool { first: API_ADDRESS, last: BROADCAST - 1, asked_for: 256 };
+pub(crate) const CLUSTER_IPS: Pool = Pool { first: API_ADDRESS, last: BROADCAST - 1, asked_for: 256 };
 /// Above what programs listen on, and below what connections go out from (`ip_local_port_range` begins at 32768).
-pub const NODE_PORTS: Pool = Pool { first: 30000, last: 32767, asked_for: 86 };
+pub(crate) const NODE_PORTS: Pool = Pool { first: 30000, last: 32767, asked_for: 86 };
 
 impl Pool {
-    pub fn has(&self, number: u32) -> bool {
+    pub(super) fn has(&self, number: u32) -> bool {
         (self.first..=self.last).contains(&number)
     }
 
     /// All numbers, in the order in which they are to be given; `start` says where to begin.
-    pub fn starting_at(&self, start: u32) -> impl Iterator<Item = u32> + use<> {
+    pub(super) fn starting_at(&self, start: u32) -> impl Iterator<Item = u32> + use<> {
         let unasked = self.first + self.asked_for;
         let around =
             move |first: u32, count: u32| (0..count).map(move |step| first + (start % count + step) % count);

@@ -26,7 +26,7 @@ struct Rules {
 }
 
 impl Behavior {
-    pub fn of(spec: &HorizontalPodAutoscalerSpec) -> Self {
+    pub(super) fn of(spec: &HorizontalPodAutoscalerSpec) -> Self {
         let rules = |given: Option<HPAScalingRules>, window, policies: &[(&str, i32)]| {
             let given = given.unwrap_or_default();
             let policy = |(type_, value): &(&str, i32)| HPAScalingPolicy {
@@ -49,7 +49,7 @@ impl Behavior {
     }
 
     /// Ratios of use to target that cause no change.
-    pub fn tolerance(&self) -> RangeInclusive<f64> {
+    pub(super) fn tolerance(&self) -> RangeInclusive<f64> {
         1.0 - self.down.tolerance..=1.0 + self.up.tolerance
     }
 }

@@ -26,7 +26,7 @@ pub const SHARED_CLASS: &str = "shared";
 /// Provisioner and CSI driver name of shared volumes.
 pub const SHARED_DRIVER: &str = "shared.gaggle.dev";
 /// The built-in class of volumes that are a directory on one node.
-pub const LOCAL_CLASS: &str = "local";
+pub(crate) const LOCAL_CLASS: &str = "local";
 /// Provisioner and CSI driver name of local volumes.
 pub const LOCAL_DRIVER: &str = "local.gaggle.dev";
 /// Class, provisioner and CSI driver name of served volumes. The class needs no StorageClass object.
@@ -34,7 +34,7 @@ pub const SERVED_DRIVER: &str = "served.gaggle.dev";
 /// Node label, `true` on nodes that can mount shared volumes.
 pub const SHARED_VOLUMES_LABEL: &str = "gaggle.dev/shared-volumes";
 /// Annotation of a hostPath volume: the node that pods using its path go to. Empty turns the preference off.
-pub const PREFERRED_NODE: &str = "gaggle.dev/preferred-node";
+pub(crate) const PREFERRED_NODE: &str = "gaggle.dev/preferred-node";
 /// Annotation of a dynamically provisioned volume: its provisioner.
 pub const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 
@@ -70,7 +70,7 @@ pub fn resolved_key(records: Records<'_>, pod: &Pod, volume: &Volume) -> Option<
 }
 
 /// Whether no container of the pod can write to the volume, or to what is mounted below it.
-pub fn is_read_only(pod: &Pod, volume: &Volume) -> bool {
+pub(crate) fn is_read_only(pod: &Pod, volume: &Volume) -> bool {
     let Some(spec) = &pod.spec else { return true };
     let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let debuggers = spec.ephemeral_containers.iter().flatten().map(|container| &container.volume_mounts);
@@ -140,13 +140,13 @@ pub fn apply_default_class(store: &Store, claim: &mut PersistentVolumeClaim) {
 }
 
 /// The node that keeps and then removes the directory of a [`released`] `local` volume.
-pub fn reclaiming_node(volume: &PersistentVolume) -> Option<&str> {
+pub(crate) fn reclaiming_node(volume: &PersistentVolume) -> Option<&str> {
     let policy = volume.spec.as_ref()?.persistent_volume_reclaim_policy.as_deref();
     provision::local_node(volume).filter(|_| phase(volume) == "Released" && policy == Some("Delete"))
 }
 
 /// Deletes a released volume and lifts its protection; `None` if only other finalizers still hold it.
-pub fn delete_volume(key: &Key, volume: &Object, now: &Time) -> Option<Write> {
+pub(crate) fn delete_volume(key: &Key, volume: &Object, now: &Time) -> Option<Write> {
     deletion::delete_without(key, volume, VOLUME_PROTECTION, deletion::Grace::AsSpecified, now)
         .or_else(|| deletion::without_finalizer(key, volume, VOLUME_PROTECTION))
 }

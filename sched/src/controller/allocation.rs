@@ -16,7 +16,7 @@ const NAME: &str = "service-allocation-controller";
 /// Services changed per plan: they are written one after the other.
 const BURST: usize = 100;
 
-pub struct AllocationController;
+pub(crate) struct AllocationController;
 
 /// Who has what is one question about all Services.
 fn sentinel() -> Key {

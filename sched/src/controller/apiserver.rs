@@ -34,10 +34,10 @@ const PROTOCOL: &str = "TCP";
 /// a larger cluster not everyone who comes or goes is a reason to write.
 const LISTED: usize = 100;
 
-pub struct ApiServerController;
+pub(crate) struct ApiServerController;
 
 /// Whether it is one of the objects that are kept here.
-pub fn is_own(key: &Key) -> bool {
+pub(crate) fn is_own(key: &Key) -> bool {
     (key.namespace.as_str(), key.name.as_str()) == (NAMESPACE, KUBERNETES)
         && [resource_of::<Service>(), resource_of::<Endpoints>(), resource_of::<EndpointSlice>()]
             .contains(&key.resource)

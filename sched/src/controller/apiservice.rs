@@ -49,7 +49,7 @@ const DEFINED: (i32, i32) = (1_000, 100);
 /// APIServices made per plan: the rest follows when these are there.
 const BURST: usize = 500;
 
-pub struct ApiServiceController;
+pub(crate) struct ApiServiceController;
 
 /// Which there should be is one question about all of them.
 fn sentinel() -> Key {

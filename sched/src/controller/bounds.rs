@@ -4,13 +4,13 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 /// To which side a share of pods is rounded.
 #[derive(Clone, Copy)]
-pub enum Rounding {
+pub(super) enum Rounding {
     Up,
     Down,
 }
 
 /// How many of `total` a bound means. What is neither a number nor a percentage means none.
-pub fn resolve(bound: &IntOrString, total: i32, rounding: Rounding) -> i32 {
+pub(super) fn resolve(bound: &IntOrString, total: i32, rounding: Rounding) -> i32 {
     match bound {
         IntOrString::Int(count) => (*count).max(0),
         IntOrString::String(text) => {

@@ -38,12 +38,18 @@ pub fn delete(key: &Key, object: &Object, grace: Grace, now: &Time) -> Option<Wr
 }
 
 /// As [`delete`], with a finalizer added first: [`FOREGROUND`] or [`ORPHAN`].
-pub fn delete_with(key: &Key, object: &Object, finalizer: &str, grace: Grace, now: &Time) -> Option<Write> {
+pub(crate) fn delete_with(
+    key: &Key,
+    object: &Object,
+    finalizer: &str,
+    grace: Grace,
+    now: &Time,
+) -> Option<Write> {
     delete_holding(key, object, Some(finalizer), grace, now)
 }
 
 /// As [`delete`], for whoever keeps the object by `finalizer` and need not see its end: that goes in the same write.
-pub fn delete_without(
+pub(crate) fn delete_without(
     key: &Key,
     object: &Object,
     finalizer: &str,

@@ -10,9 +10,9 @@ use std::time::Duration;
 const NAME: &str = "event-collector";
 pub(super) const EVENTS: Resource = Resource::fixed("events");
 /// How long an event is kept after it last happened (Kubernetes' default).
-pub const EVENT_TTL: Duration = Duration::from_secs(3600);
+pub(crate) const EVENT_TTL: Duration = Duration::from_secs(3600);
 /// Events kept in the whole cluster: a few megabytes of the state that every node holds.
-pub const EVENT_LIMIT: usize = 5000;
+pub(crate) const EVENT_LIMIT: usize = 5000;
 /// How many more may gather before the oldest are swept: a sweep looks at all of them.
 const SWEEP_SLACK: usize = 250;
 /// Expired ones are swept together, this often.
@@ -20,7 +20,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Events deleted by one transaction.
 const BATCH: usize = 250;
 
-pub struct EventCollector;
+pub(crate) struct EventCollector;
 
 /// All events together are one thing to reconcile.
 fn sentinel() -> Key {

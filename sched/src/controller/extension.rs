@@ -17,7 +17,7 @@ const MAP: &str = "extension-apiserver-authentication";
 /// Charts bind it to their servers.
 const READER: &str = "extension-apiserver-authentication-reader";
 
-pub struct ExtensionController {
+pub(crate) struct ExtensionController {
     /// The certificate of the cluster's authority; nothing is said where it is empty.
     pub authority_pem: Arc<str>,
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// What a pod's program does once it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Act {
+pub(crate) enum Act {
     Serve,
     Succeed,
     Fail(i32),
@@ -27,10 +27,10 @@ pub enum Act {
 
 /// Numbers that look random and are the same for the same seed.
 #[derive(Clone, Debug)]
-pub struct Dice(pub u64);
+pub(crate) struct Dice(pub u64);
 
 impl Dice {
-    pub fn roll(&mut self, sides: usize) -> usize {
+    pub(crate) fn roll(&mut self, sides: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) as usize % sides.max(1)
     }
@@ -41,12 +41,12 @@ fn was_unreachable(pod: &Pod) -> bool {
     pods::condition(pod, "Ready").is_some_and(|ready| ready.reason.as_deref() == Some("NodeUnreachable"))
 }
 
-pub struct World {
+pub(crate) struct World {
     pub store: Store,
     pub now: Time,
     pub notes: Vec<Note>,
     pub reports: BTreeMap<String, NodeReport>,
-    pub dice: Dice,
+    pub(crate) dice: Dice,
     pub config: NodeConfig,
     controllers: Vec<Box<dyn Controller>>,
     queue: BTreeSet<(usize, Key)>,
@@ -60,7 +60,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let mut world = Self {
             store: Store::default(),
             now: Time(Timestamp::from_second(1_700_000_000).unwrap()),
@@ -83,7 +83,7 @@ impl World {
         world
     }
 
-    pub fn with_nodes(seed: u64, count: usize) -> Self {
+    pub(crate) fn with_nodes(seed: u64, count: usize) -> Self {
         let mut world = Self::new(seed);
         for number in 0..count {
             world.join(&format!("desk-{number}"));
@@ -93,7 +93,7 @@ impl World {
     }
 
     /// The same nodes and time with another store, as a new leader finds it.
-    pub fn with_store(&self, store: Store) -> Self {
+    pub(crate) fn with_store(&self, store: Store) -> Self {
         let (now, reports) = (self.now.clone(), self.reports.clone());
         let mut world = Self { seen: store.revision(), store, now, reports, ..Self::new(self.dice.0) };
         for (index, controller) in world.controllers.iter().enumerate() {
@@ -102,7 +102,7 @@ impl World {
         world
     }
 
-    pub fn join(&mut self, name: &str) {
+    pub(crate) fn join(&mut self, name: &str) {
         let report = NodeReport {
             name: name.into(),
             peer: format!("peer-{name}"),
@@ -122,7 +122,7 @@ impl World {
     }
 
     /// Switches a desktop off, long enough ago that its pods are given up.
-    pub fn kill_node(&mut self, name: &str) {
+    pub(crate) fn kill_node(&mut self, name: &str) {
         if let Some(report) = self.reports.get_mut(name) {
             report.alive = false;
             report.since = Duration::from_secs(5);
@@ -131,14 +131,14 @@ impl World {
     }
 
     /// Its daemon lives on and answers.
-    pub fn kill_engine(&mut self, name: &str) {
+    pub(crate) fn kill_engine(&mut self, name: &str) {
         if let Some(report) = self.reports.get_mut(name) {
             report.ready = false;
         }
         self.nodes_dirty = true;
     }
 
-    pub fn revive_node(&mut self, name: &str) {
+    pub(crate) fn revive_node(&mut self, name: &str) {
         if let Some(report) = self.reports.get_mut(name) {
             report.alive = true;
             report.since = Duration::ZERO;
@@ -146,7 +146,7 @@ impl World {
         self.nodes_dirty = true;
     }
 
-    pub fn reconcile_nodes(&mut self) {
+    pub(crate) fn reconcile_nodes(&mut self) {
         let reports: Vec<NodeReport> = self.reports.values().cloned().collect();
         let plan = reconcile_nodes(&self.store, &reports, &self.now, &self.config);
         self.nodes_due = plan.requeue_after.map(|wait| Time(self.now.0.checked_add(wait).unwrap()));
@@ -155,7 +155,12 @@ impl World {
     }
 
     /// Creates an object as the API would.
-    pub fn create<T: k8s_openapi::Resource>(&mut self, namespace: &str, name: &str, rest: Value) -> Key {
+    pub(crate) fn create<T: k8s_openapi::Resource>(
+        &mut self,
+        namespace: &str,
+        name: &str,
+        rest: Value,
+    ) -> Key {
         let key = Key::of::<T>(namespace, name);
         let mut value = rest;
         value["apiVersion"] = json!(T::API_VERSION);
@@ -176,7 +181,7 @@ impl World {
     }
 
     /// Changes an object as a client would.
-    pub fn edit(&mut self, key: &Key, edit: impl FnOnce(&mut Value)) {
+    pub(crate) fn edit(&mut self, key: &Key, edit: impl FnOnce(&mut Value)) {
         let object = self.store.get(key).unwrap().clone();
         let write = super::loaded::edit_object(key, &object, |value| {
             edit(value);
@@ -185,14 +190,14 @@ impl World {
         self.txn(write.into());
     }
 
-    pub fn delete(&mut self, key: &Key) {
+    pub(crate) fn delete(&mut self, key: &Key) {
         let object = self.store.get(key).unwrap().clone();
         if let Some(write) = deletion::delete(key, &object, deletion::Grace::AsSpecified, &self.now) {
             self.txn(write.into());
         }
     }
 
-    pub fn txn(&mut self, txn: Txn) {
+    pub(crate) fn txn(&mut self, txn: Txn) {
         // A refusal is part of the game: somebody was faster, and the key comes round again.
         if self.store.apply(&txn).is_err() {
             for (index, controller) in self.controllers.iter().enumerate() {
@@ -218,7 +223,7 @@ impl World {
     }
 
     /// One controller reconciles one key; `false` if none has anything to do.
-    pub fn reconcile_one(&mut self) -> bool {
+    pub(crate) fn reconcile_one(&mut self) -> bool {
         let ready: Vec<_> = self.queue.iter().cloned().collect();
         if ready.is_empty() {
             return false;
@@ -248,12 +253,12 @@ impl World {
         self.nodes_dirty |= self.nodes_due.as_ref().is_some_and(|due| *due <= self.now);
     }
 
-    pub fn advance(&mut self, seconds: i64) {
+    pub(crate) fn advance(&mut self, seconds: i64) {
         self.now = super::instant::after(&self.now, seconds);
         self.wake();
     }
 
-    pub fn schedule(&mut self) {
+    pub(crate) fn schedule(&mut self) {
         let fencing = Fencing { group: "g".into(), epoch: 1, term: 2 };
         let run = |round: &mut Round| schedule(&self.store, &BTreeMap::new(), &fencing, &self.now, round);
         let revision = self.store.revision();
@@ -266,13 +271,13 @@ impl World {
         self.apply(plan);
     }
 
-    pub fn pods(&self) -> Vec<(Key, Pod)> {
+    pub(crate) fn pods(&self) -> Vec<(Key, Pod)> {
         let pods = self.store.list(&resource_of::<Pod>(), None);
         pods.map(|(key, object)| (key, (*object.typed::<Pod>().unwrap()).clone())).collect()
     }
 
     /// The agent of one pod takes one step; `false` if no agent has anything to do.
-    pub fn agent_one(&mut self, act: &mut dyn FnMut(&Pod) -> Act) -> bool {
+    pub(crate) fn agent_one(&mut self, act: &mut dyn FnMut(&Pod) -> Act) -> bool {
         let alive = |pod: &Pod| {
             let node = pods::node_of(pod).and_then(|node| self.reports.get(node));
             node.is_some_and(|report| report.alive && report.ready)
@@ -324,7 +329,7 @@ impl World {
     }
 
     /// One small step of whatever the dice choose; `false` when all is quiet.
-    pub fn step(&mut self, act: &mut dyn FnMut(&Pod) -> Act) -> bool {
+    pub(crate) fn step(&mut self, act: &mut dyn FnMut(&Pod) -> Act) -> bool {
         if self.nodes_dirty {
             self.reconcile_nodes();
             return true;
@@ -348,7 +353,7 @@ impl World {
     }
 
     /// Steps until all is quiet, checking after each.
-    pub fn settle(&mut self, act: &mut dyn FnMut(&Pod) -> Act, check: &mut dyn FnMut(&Self)) {
+    pub(crate) fn settle(&mut self, act: &mut dyn FnMut(&Pod) -> Act, check: &mut dyn FnMut(&Self)) {
         for _ in 0..STEP_LIMIT {
             if !self.step(act) {
                 return;
@@ -358,15 +363,15 @@ impl World {
         panic!("the cluster does not come to rest");
     }
 
-    pub fn run(&mut self) {
+    pub(crate) fn run(&mut self) {
         self.settle(&mut |_| Act::Serve, &mut |_| ());
     }
 
-    pub fn value(&self, key: &Key) -> &Value {
+    pub(crate) fn value(&self, key: &Key) -> &Value {
         self.store.get(key).unwrap().value()
     }
 
-    pub fn said(&self, reason: &str) -> Vec<&str> {
+    pub(crate) fn said(&self, reason: &str) -> Vec<&str> {
         let notes = self.notes.iter().filter(|note| note.reason == reason);
         notes.map(|note| note.message.as_str()).collect()
     }

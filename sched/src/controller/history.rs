@@ -14,7 +14,7 @@ use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
 use serde_json::{Value, json};
 
 /// The label that tells which template a pod was made from.
-pub const REVISION: &str = "controller-revision-hash";
+pub(super) const REVISION: &str = "controller-revision-hash";
 
 /// An annotation that says something about the owner alone and is not kept with its templates.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -23,7 +23,7 @@ const DEFAULT_LIMIT: i32 = 10;
 const COLLISION_LIMIT: i32 = 16;
 
 /// A kind that keeps its templates.
-pub trait Historic: Metadata<Ty = ObjectMeta> {
+pub(super) trait Historic: Metadata<Ty = ObjectMeta> {
     /// The label of a revision that tells the hash of its template.
     const HASH: &'static str;
 }
@@ -37,7 +37,7 @@ impl Historic for StatefulSet {
 }
 
 /// An owner's history, with its template as it is now as the newest part.
-pub struct History {
+pub(super) struct History {
     /// The name of the revision of the template as it is now.
     pub update: String,
     pub collisions: i32,
@@ -50,7 +50,7 @@ pub struct History {
 }
 
 impl History {
-    pub fn of<O: Historic>(
+    pub(super) fn of<O: Historic>(
         store: &Store,
         owner: &Loaded<O>,
         template: &PodTemplateSpec,
@@ -88,13 +88,18 @@ impl History {
     }
 
     /// The template that a revision holds; `None` if its history was deleted.
-    pub fn template(&self, name: &str) -> Option<PodTemplateSpec> {
+    pub(super) fn template(&self, name: &str) -> Option<PodTemplateSpec> {
         let revision = self.known.iter().find(|revision| revision.key.name == name)?;
         template_of(&revision.data.as_ref()?.0)
     }
 
     /// What deletes the oldest templates beyond `revisionHistoryLimit` that are in no use.
-    pub fn forget(&self, limit: Option<i32>, now: &Time, is_live: impl Fn(&str) -> bool) -> Vec<Write> {
+    pub(super) fn forget(
+        &self,
+        limit: Option<i32>,
+        now: &Time,
+        is_live: impl Fn(&str) -> bool,
+    ) -> Vec<Write> {
         let limit = usize::try_from(limit.unwrap_or(DEFAULT_LIMIT)).unwrap_or(0);
         let idle: Vec<_> =
             self.known.iter().filter(|one| one.key.name != self.update && !is_live(&one.key.name)).collect();
@@ -170,6 +175,6 @@ fn new<O: Historic>(
 }
 
 /// The hash in the name of an owner's revision.
-pub fn hash_in<'a>(owner: &str, revision: &'a str) -> Option<&'a str> {
+pub(crate) fn hash_in<'a>(owner: &str, revision: &'a str) -> Option<&'a str> {
     revision.strip_prefix(owner)?.strip_prefix('-')
 }

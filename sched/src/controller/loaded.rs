@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// A typed object together with what is needed to write it back.
 #[derive(Debug)]
-pub struct Loaded<T> {
+pub(crate) struct Loaded<T> {
     pub key: Key,
     pub object: Arc<Object>,
     typed: Arc<T>,
@@ -35,36 +35,36 @@ impl<T> Loaded<T>
 where
     T: DeserializeOwned + Send + Sync + 'static,
 {
-    pub fn get(store: &Store, key: &Key) -> Option<Self> {
+    pub(crate) fn get(store: &Store, key: &Key) -> Option<Self> {
         Self::from_object(key.clone(), store.get(key)?)
     }
 
-    pub fn from_object(key: Key, object: &Arc<Object>) -> Option<Self> {
+    pub(crate) fn from_object(key: Key, object: &Arc<Object>) -> Option<Self> {
         Some(Self { key, object: object.clone(), typed: object.typed()? })
     }
 }
 
 impl<T> Loaded<T> {
-    pub fn shared(&self) -> Arc<T> {
+    pub(crate) fn shared(&self) -> Arc<T> {
         self.typed.clone()
     }
 
     /// Replaces the object by what `edit` makes of its JSON, if it is still the one that was read. The JSON is
     /// edited, not the typed object: fields that this version does not know stay.
-    pub fn edit(&self, edit: impl FnOnce(&mut Value)) -> Write {
+    pub(crate) fn edit(&self, edit: impl FnOnce(&mut Value)) -> Write {
         edit_object(&self.key, &self.object, edit)
     }
 }
 
 /// As [`Loaded::edit`], for objects of any kind.
-pub fn edit_object(key: &Key, object: &Object, edit: impl FnOnce(&mut Value)) -> Write {
+pub(crate) fn edit_object(key: &Key, object: &Object, edit: impl FnOnce(&mut Value)) -> Write {
     let mut value = object.value().clone();
     edit(&mut value);
     Write::Put { key: key.clone(), value, expect: Expect::Revision(object.revision()), intent: None }
 }
 
 /// Creates an object, if its name is free.
-pub fn create<T>(object: &T) -> Write
+pub(crate) fn create<T>(object: &T) -> Write
 where
     T: Metadata<Ty = ObjectMeta> + Serialize,
 {
@@ -74,12 +74,12 @@ where
     Write::Put { key, value: to_json(object), expect: Expect::Absent, intent: None }
 }
 
-pub fn to_json<T: Serialize>(value: &T) -> Value {
+pub(crate) fn to_json<T: Serialize>(value: &T) -> Value {
     serde_json::to_value(value).expect("Kubernetes types have string keys and finite numbers")
 }
 
 /// Sets a field in one of the object's maps, making the maps on the way: `["metadata", "annotations", name]`.
-pub fn set(value: &mut Value, path: &[&str], new: Value) {
+pub(crate) fn set(value: &mut Value, path: &[&str], new: Value) {
     let Some((field, parents)) = path.split_last() else { return };
     let mut at = value;
     for parent in parents {
@@ -92,7 +92,7 @@ pub fn set(value: &mut Value, path: &[&str], new: Value) {
 }
 
 /// Sets a list; one that is empty is left out, as Kubernetes writes objects.
-pub fn set_list<T: Serialize>(value: &mut Value, path: &[&str], list: &[T]) {
+pub(crate) fn set_list<T: Serialize>(value: &mut Value, path: &[&str], list: &[T]) {
     match list {
         [] => unset(value, path),
         list => set(value, path, json!(list)),
@@ -101,12 +101,12 @@ pub fn set_list<T: Serialize>(value: &mut Value, path: &[&str], list: &[T]) {
 
 /// A count or a text of a status as Kubernetes writes it: left out where there is nothing to tell. Clients take one that is
 /// there for news.
-pub fn unless_empty<T: Default + PartialEq>(value: T) -> Option<T> {
+pub(crate) fn unless_empty<T: Default + PartialEq>(value: T) -> Option<T> {
     Some(value).filter(|value| *value != T::default())
 }
 
 /// Removes a field of one of the object's maps.
-pub fn unset(value: &mut Value, path: &[&str]) {
+pub(crate) fn unset(value: &mut Value, path: &[&str]) {
     let Some((field, parents)) = path.split_last() else { return };
     let parent = parents.iter().try_fold(value, |at, parent| at.get_mut(parent));
     if let Some(map) = parent.and_then(Value::as_object_mut) {
@@ -123,7 +123,7 @@ fn as_map(at: &mut Value) -> Option<&mut serde_json::Map<String, Value>> {
 }
 
 /// Counts one more change of the spec, as the API does when a client makes it.
-pub fn bump_generation(value: &mut Value) {
+pub(crate) fn bump_generation(value: &mut Value) {
     let generation = value.pointer("/metadata/generation").and_then(Value::as_i64).unwrap_or(0);
     set(value, &["metadata", "generation"], json!(generation + 1));
 }

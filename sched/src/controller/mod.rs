@@ -35,7 +35,7 @@ mod quota;
 mod replicaset;
 pub mod schedule;
 pub mod selector;
-pub mod serviceaccount;
+pub(crate) mod serviceaccount;
 mod statefulset;
 pub mod token;
 mod volume;
@@ -46,7 +46,7 @@ pub(crate) mod harness;
 pub use access::AccessController;
 pub use garbage::scope::OF_CLUSTER;
 pub use job::unlist_disrupted;
-pub use pods::{DISRUPTION_TARGET, is_batch, is_finished, is_of_job, is_ready, qos_class, says_ready};
+pub use pods::{DISRUPTION_TARGET, is_batch, is_finished, is_ready, qos_class, says_ready};
 pub use replicaset::DELETION_COST;
 
 use crate::state::{Change, Key, Store, Txn, Write};

@@ -19,7 +19,7 @@ const HASH_LENGTH: usize = 10;
 const BASE_LENGTH_LIMIT: usize = 63 - SUFFIX_LENGTH - 1;
 
 /// The label that tells the pods of a Deployment's ReplicaSets apart.
-pub const POD_TEMPLATE_HASH: &str = "pod-template-hash";
+pub(crate) const POD_TEMPLATE_HASH: &str = "pod-template-hash";
 
 /// What makes a new object different from every other: who made it, for what, which of how many, and when (in
 /// the store's own time). A uid is never given twice, because the revision has moved on.
@@ -61,7 +61,7 @@ impl Origin<'_> {
 
 /// The hash that tells a Deployment's templates apart. `collisions` is its `status.collisionCount`: one more
 /// gives another hash, for when the ReplicaSet of that name is somebody else's.
-pub fn template_hash(template: &PodTemplateSpec, collisions: i32) -> String {
+pub(crate) fn template_hash(template: &PodTemplateSpec, collisions: i32) -> String {
     let mut hasher = Sha256::new();
     match serde_json::to_value(template) {
         Ok(value) => feed(&mut hasher, &value),

@@ -10,7 +10,7 @@ use serde_json::json;
 use std::borrow::Cow;
 
 /// The reference of a controller to put on what it makes.
-pub fn controller_reference<O: Metadata<Ty = ObjectMeta>>(owner: &O) -> OwnerReference {
+pub(crate) fn controller_reference<O: Metadata<Ty = ObjectMeta>>(owner: &O) -> OwnerReference {
     let metadata = owner.metadata();
     OwnerReference {
         api_version: O::API_VERSION.to_owned(),
@@ -23,12 +23,12 @@ pub fn controller_reference<O: Metadata<Ty = ObjectMeta>>(owner: &O) -> OwnerRef
 }
 
 /// The one reference that says `controller: true`.
-pub fn controller_of(metadata: &ObjectMeta) -> Option<&OwnerReference> {
+pub(crate) fn controller_of(metadata: &ObjectMeta) -> Option<&OwnerReference> {
     metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))
 }
 
 /// The key of the object's controller, if that is an `O`.
-pub fn controller_key<O: Resource>(key: &Key, object: &Object) -> Option<Key> {
+pub(crate) fn controller_key<O: Resource>(key: &Key, object: &Object) -> Option<Key> {
     let owners = object.value().pointer("/metadata/ownerReferences")?.as_array()?;
     let owner = owners.iter().find(|owner| owner["controller"] == true)?;
     let group = owner["apiVersion"].as_str()?.split_once('/').map_or("", |(group, _)| group);
@@ -38,7 +38,7 @@ pub fn controller_key<O: Resource>(key: &Key, object: &Object) -> Option<Key> {
 
 /// The keys of the `O`s that a change of a dependent concerns: its controller now and before, and, if it is
 /// owned by nobody, those whose selector would adopt it.
-pub fn concerned<O>(
+pub(crate) fn concerned<O>(
     store: &Store,
     change: &Change,
     selector: fn(&O) -> Option<Cow<'_, LabelSelector>>,
@@ -67,8 +67,8 @@ where
 }
 
 /// What an owner has, and the writes that make it so.
-pub struct Claimed<T> {
-    pub dependents: Vec<Loaded<T>>,
+pub(crate) struct Claimed<T> {
+    pub(crate) dependents: Vec<Loaded<T>>,
     /// Adoptions and releases, each on its own: one that is refused must not hold up the others.
     pub writes: Vec<Write>,
 }
@@ -76,7 +76,7 @@ pub struct Claimed<T> {
 /// The dependents of type `T` that an owner controls. Orphans that match the selector are adopted and count at
 /// once (whatever else is written to one in the same plan is refused, and tried again after the adoption);
 /// dependents that match no more are released.
-pub fn claim<O, T>(store: &Store, owner: &Loaded<O>, wanted: Option<&LabelSelector>) -> Claimed<T>
+pub(crate) fn claim<O, T>(store: &Store, owner: &Loaded<O>, wanted: Option<&LabelSelector>) -> Claimed<T>
 where
     O: Metadata<Ty = ObjectMeta>,
     T: Metadata<Ty = ObjectMeta> + DeserializeOwned + Send + Sync + 'static,
@@ -87,7 +87,7 @@ where
 }
 
 /// As [`claim`], looking only at these objects with and without an owner.
-pub fn claim_among<'a, O, T>(
+pub(crate) fn claim_among<'a, O, T>(
     store: &Store,
     owner: &Loaded<O>,
     wanted: Option<&LabelSelector>,

@@ -14,13 +14,13 @@ use std::time::Duration;
 /// The condition of a pod that goes for reasons that are not its own.
 pub const DISRUPTION_TARGET: &str = "DisruptionTarget";
 /// `status.reason` of a pod whose node died under it.
-pub const NODE_LOST: &str = "NodeLost";
+pub(crate) const NODE_LOST: &str = "NodeLost";
 /// Why a container has ended of which nobody can tell how. (Kubernetes' kubelet says so.)
-pub const STATUS_UNKNOWN: &str = "ContainerStatusUnknown";
+pub(crate) const STATUS_UNKNOWN: &str = "ContainerStatusUnknown";
 /// What Kubernetes tells as its exit code: that of a program that was killed.
-pub const KILLED: i32 = 137;
+pub(crate) const KILLED: i32 = 137;
 
-pub fn phase(pod: &Pod) -> &str {
+pub(crate) fn phase(pod: &Pod) -> &str {
     pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or("Pending")
 }
 
@@ -29,26 +29,26 @@ pub fn is_finished(pod: &Pod) -> bool {
     is_final_phase(phase(pod))
 }
 
-pub fn is_terminating(pod: &Pod) -> bool {
+pub(crate) fn is_terminating(pod: &Pod) -> bool {
     pod.metadata.deletion_timestamp.is_some()
 }
 
 /// Neither finished nor on its way out.
-pub fn is_active(pod: &Pod) -> bool {
+pub(crate) fn is_active(pod: &Pod) -> bool {
     !is_finished(pod) && !is_terminating(pod)
 }
 
 /// Whether the owner of pods is being deleted itself: then it makes and deletes none.
-pub fn is_going<O>(owner: &Loaded<O>) -> bool {
+pub(crate) fn is_going<O>(owner: &Loaded<O>) -> bool {
     owner.object.is_terminating()
 }
 
 /// The node that the pod is bound to.
-pub fn node_of(pod: &Pod) -> Option<&str> {
+pub(crate) fn node_of(pod: &Pod) -> Option<&str> {
     pod.spec.as_ref()?.node_name.as_deref().filter(|node| !node.is_empty())
 }
 
-pub fn condition<'a>(pod: &'a Pod, type_: &str) -> Option<&'a PodCondition> {
+pub(crate) fn condition<'a>(pod: &'a Pod, type_: &str) -> Option<&'a PodCondition> {
     pod.status.as_ref()?.conditions.iter().flatten().find(|condition| condition.type_ == type_)
 }
 
@@ -63,13 +63,13 @@ pub fn says_ready(status: &PodStatus) -> bool {
 }
 
 /// Whether the pod went because of its node or another disruption, and not because of what it ran.
-pub fn is_lost(pod: &Pod) -> bool {
+pub(crate) fn is_lost(pod: &Pod) -> bool {
     condition(pod, DISRUPTION_TARGET).is_some_and(|disrupted| disrupted.status == "True")
         || pod.status.as_ref().and_then(|status| status.reason.as_deref()) == Some(NODE_LOST)
 }
 
 /// Whether a Job has made the pod, and makes another one when it fails.
-pub fn is_of_job(pod: &Pod) -> bool {
+pub(crate) fn is_of_job(pod: &Pod) -> bool {
     let owner = owners::controller_of(&pod.metadata);
     owner.is_some_and(|owner| owner.kind == Job::KIND && owner.api_version == Job::API_VERSION)
 }
@@ -80,20 +80,20 @@ pub fn is_batch(pod: &Pod) -> bool {
 }
 
 /// The uid of the pod's controller.
-pub fn controller_uid(pod: &Pod) -> Option<String> {
+pub(crate) fn controller_uid(pod: &Pod) -> Option<String> {
     owners::controller_of(&pod.metadata).map(|owner| owner.uid.clone())
 }
 
 /// Whether a pod serves, and has for long enough.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Availability {
+pub(crate) enum Availability {
     Available,
     /// Ready, but not yet for `minReadySeconds`.
     In(Duration),
     NotReady,
 }
 
-pub fn availability(pod: &Pod, min_ready_seconds: i32, now: &Time) -> Availability {
+pub(crate) fn availability(pod: &Pod, min_ready_seconds: i32, now: &Time) -> Availability {
     let Some(ready) = condition(pod, "Ready").filter(|ready| ready.status == "True") else {
         return Availability::NotReady;
     };
@@ -103,7 +103,7 @@ pub fn availability(pod: &Pod, min_ready_seconds: i32, now: &Time) -> Availabili
 }
 
 /// A pod from a template, owned by `owner`, under a name that is free in the store.
-pub fn from_template<O>(
+pub(crate) fn from_template<O>(
     store: &Store,
     owner: &Loaded<O>,
     template: &PodTemplateSpec,

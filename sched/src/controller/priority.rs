@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
 const NAME: &str = "priorityclass-controller";
 
-pub struct PriorityClassController;
+pub(crate) struct PriorityClassController;
 
 /// They are one thing to reconcile: they may not exist yet.
 fn sentinel() -> Key {

@@ -17,7 +17,7 @@ const NAME: &str = "resourcequota-controller";
 /// What was made without being charged (edits that were kept without a quorum) is found within this.
 const RECOUNT: Duration = Duration::from_secs(60);
 
-pub struct QuotaController;
+pub(crate) struct QuotaController;
 
 impl Controller for QuotaController {
     fn name(&self) -> &'static str {

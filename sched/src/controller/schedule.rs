@@ -93,7 +93,7 @@ impl Schedule {
     }
 
     /// The instant as clocks in the schedule's zone show it: `2030-01-01T08:00:00+01:00`.
-    pub fn in_zone(&self, at: Timestamp) -> String {
+    pub(crate) fn in_zone(&self, at: Timestamp) -> String {
         let offset = self.zone.to_offset(at);
         if offset.is_zero() { at.to_string() } else { at.display_with_offset(offset).to_string() }
     }

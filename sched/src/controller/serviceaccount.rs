@@ -16,15 +16,15 @@ use std::sync::Arc;
 const NAME: &str = "serviceaccount-controller";
 const NAMESPACES: Resource = Resource::fixed("namespaces");
 /// The ServiceAccount of pods that name none.
-pub const DEFAULT: &str = "default";
+pub(crate) const DEFAULT: &str = "default";
 /// The ConfigMap with the certificate, and its key.
-pub const ROOT_CA: (&str, &str) = ("kube-root-ca.crt", "ca.crt");
+pub(crate) const ROOT_CA: (&str, &str) = ("kube-root-ca.crt", "ca.crt");
 const DESCRIPTION: (&str, &str) = (
     "kubernetes.io/description",
     "Contains a CA bundle that can be used to verify the API when its in-cluster address is used, or its name.",
 );
 
-pub struct ServiceAccountController {
+pub(crate) struct ServiceAccountController {
     /// The certificate of the cluster's authority; none is published where it is empty. Desktops' certificates of one
     /// authority differ in their signatures, and any of them will do.
     pub authority_pem: Arc<str>,

@@ -29,7 +29,7 @@ pub trait SignTokens: Send + Sync + fmt::Debug {
     fn sign(&self, account: (&str, &str), secret: &Key, secret_uid: &str, now: &Time) -> String;
 }
 
-pub struct TokenController {
+pub(crate) struct TokenController {
     /// Nothing is signed where there is none.
     pub signer: Option<Arc<dyn SignTokens>>,
     /// See [`ServiceAccountController`](super::serviceaccount::ServiceAccountController).

@@ -69,15 +69,15 @@ pub struct Contest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssemblyRules {
     /// How long membership must be stable before a bootstrap, so that nodes that start together see each other.
-    pub founding_quiet_ms: u64,
+    pub(crate) founding_quiet_ms: u64,
     /// How long two leaders' counts must agree on the winner before a group merges.
-    pub merge_hold_ms: u64,
+    pub(crate) merge_hold_ms: u64,
     /// How long a node waits for its leader to merge first. The leader has the best count, and still counts a node that leaves
     /// early, so the remaining nodes could lack quorum.
-    pub led_merge_hold_ms: u64,
+    pub(crate) led_merge_hold_ms: u64,
     /// How long a remembered group is waited for before another one is joined: others may be switched on a little
     /// later, and hold its newest state.
-    pub rejoin_grace_ms: u64,
+    pub(crate) rejoin_grace_ms: u64,
 }
 
 impl Default for AssemblyRules {

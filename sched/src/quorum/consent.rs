@@ -9,7 +9,7 @@ use super::roster::Roster;
 use std::collections::BTreeSet;
 
 /// Voters that have produced no leader in this time count as stuck. They no longer object, and are not waited for.
-pub const STUCK_AFTER_MS: u64 = 120_000;
+pub(crate) const STUCK_AFTER_MS: u64 = 120_000;
 
 /// What a voter knows when it is asked whether it would promise a new epoch.
 #[derive(Clone, Copy, Debug)]

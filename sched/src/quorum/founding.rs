@@ -13,9 +13,9 @@ use std::cmp::Reverse;
 
 /// The wait while a majority of voters is present and running Raft: one of them will be elected. Busy disks or CPUs slow an
 /// election, but would slow a recovery even more.
-pub const ELECTS_WITHIN_MS: u64 = 10_000;
+pub(crate) const ELECTS_WITHIN_MS: u64 = 10_000;
 /// How long a node that has just started waits for the others, including the voters, to return.
-pub const AFTER_START_MS: u64 = 10_000;
+pub(crate) const AFTER_START_MS: u64 = 10_000;
 
 /// How much of a group's history a node holds, including Raft log entries beyond its replica. Greater is newer, as with Raft logs
 /// (Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", 5.4.1): a later term outranks a longer tail from
@@ -42,7 +42,7 @@ pub struct FoundingRules {
     /// How long there must be no active leader: longer than any lease or election.
     pub wait_ms: u64,
     /// The head start of each better-placed candidate.
-    pub turn_ms: u64,
+    pub(crate) turn_ms: u64,
 }
 
 impl Default for FoundingRules {

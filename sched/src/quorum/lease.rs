@@ -23,7 +23,7 @@ pub const ASK_EVERY_MS: u64 = 300;
 
 /// How long a member must report a later epoch before the leader steps aside: the recovery that it promised may be about to
 /// succeed. Shorter than an inactive leader's wait before it resigns, since a successor would restart the count.
-pub const BEYOND_MS: u64 = 3_000;
+pub(crate) const BEYOND_MS: u64 = 3_000;
 /// How long a leader that steps aside requests no leases, not even its own: until all leases have expired and the nodes present
 /// have had time to recover. It may be the candidate itself, and have just started.
 pub const STEP_ASIDE_MS: u64 = HOLD_MS + AFTER_START_MS + 3_000;
@@ -111,7 +111,7 @@ impl Leases {
 }
 
 /// How long a sole voter waits for more voters before it commits anyway.
-pub const GROW_WITHIN_MS: u64 = 10_000;
+pub(crate) const GROW_WITHIN_MS: u64 = 10_000;
 /// The smallest voter set that survives the loss of one voter.
 const COMPANY: usize = 3;
 

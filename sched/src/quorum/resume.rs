@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 /// How long the missing members are waited for after the last arrival. It is longer than the wait before
 /// a new epoch, which loses nothing and is preferred.
-pub const WAIT_MS: u64 = 15_000;
+pub(crate) const WAIT_MS: u64 = 15_000;
 /// The head start of each node with a newer replica.
 const TURN_MS: u64 = 5_000;
 

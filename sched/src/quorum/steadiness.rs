@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SteadinessRules {
     /// A steady node that reports use or battery power for this long becomes unsteady.
-    pub lost_after_ms: u64,
+    pub(crate) lost_after_ms: u64,
     /// An unsteady node that reports neither for this long becomes steady.
-    pub regained_after_ms: u64,
+    pub(crate) regained_after_ms: u64,
 }
 
 impl Default for SteadinessRules {

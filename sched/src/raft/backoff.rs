@@ -25,7 +25,7 @@ pub(super) struct ElectionBackoff {
 
 impl ElectionBackoff {
     /// The node has voted in `term`, for itself or another.
-    pub fn voted(&mut self, term: u64, now: Instant) {
+    pub(super) fn voted(&mut self, term: u64, now: Instant) {
         if self.latest.is_none_or(|(latest, _)| latest < term) {
             self.latest = Some((term, now));
             self.pause = (self.pause * FACTOR).clamp(FIRST, LONGEST);
@@ -35,31 +35,31 @@ impl ElectionBackoff {
 
     /// Gives way to a node that is about to stand: in openraft, a losing candidate with a higher ID deposes the winner.
     /// Then this node has its own turn, or one that cannot win would hold it up for ever.
-    pub fn pre_voted(&mut self, now: Instant) {
+    pub(super) fn pre_voted(&mut self, now: Instant) {
         if self.pre_voted.is_none_or(|at| now >= at + 2 * self.pause + OWN_TURN) {
             self.pre_voted = Some(now);
         }
     }
 
     /// The leader of `term` has committed. Before that, an election that was already under way may depose it.
-    pub fn committed(&mut self, term: u64) {
+    pub(super) fn committed(&mut self, term: u64) {
         if self.latest.is_some_and(|(latest, _)| latest <= term) {
             *self = Self::default();
         }
     }
 
     /// The time that the latest election is given.
-    pub fn pause(&self) -> Duration {
+    pub(super) fn pause(&self) -> Duration {
         self.pause
     }
 
     /// Whether that time has passed.
-    pub fn is_over(&self, now: Instant) -> bool {
+    pub(super) fn is_over(&self, now: Instant) -> bool {
         self.latest.is_none_or(|(_, at)| now >= at + self.pause)
     }
 
     /// Whether the node may be the next candidate. `jitter`, at most the pause, keeps it apart from the others.
-    pub fn may_stand(&self, jitter: Duration, now: Instant) -> bool {
+    pub(super) fn may_stand(&self, jitter: Duration, now: Instant) -> bool {
         let since = self.pre_voted.or(self.latest.map(|(_, at)| at));
         since.is_none_or(|at| now >= at + self.pause.max(FIRST) + jitter)
     }

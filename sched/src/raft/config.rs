@@ -120,13 +120,13 @@ pub struct Timings {
     /// it waits longer; see [`super::status::Pulse::patience`].
     pub lease: Duration,
     /// A voter that has heard no leader for the lease and a random part of this asks for votes.
-    pub election_spread: Duration,
+    pub(crate) election_spread: Duration,
     /// Without a sign of a quorum for this long, there is none.
-    pub quorum_timeout: Duration,
+    pub(crate) quorum_timeout: Duration,
     /// How long a transaction waits to be committed.
-    pub propose_deadline: Duration,
+    pub(crate) propose_deadline: Duration,
     /// How long a step of a change of the voters may take, and how long a newcomer may make no progress in catching up.
-    pub change_deadline: Duration,
+    pub(crate) change_deadline: Duration,
 }
 
 impl Timings {

@@ -107,7 +107,7 @@ pub(super) struct Inner {
 
 impl Inner {
     /// Until the group stops.
-    pub fn log(&self) -> Option<Log> {
+    pub(super) fn log(&self) -> Option<Log> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct Installer(Mutex<Option<Installation>>);
 
 impl Installer {
     /// Passes a part on to openraft, unless it repeats the last part of that installation.
-    pub async fn receive(
+    pub(super) async fn receive(
         &self,
         raft: &Raft,
         part: InstallSnapshotRequest<Types>,

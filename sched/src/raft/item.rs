@@ -20,7 +20,7 @@ pub(super) struct Item {
 
 impl Item {
     /// Copies the object's stored encoding, since a voter encodes each change once per stream.
-    pub fn encode(change: &Change) -> Result<ByteBuf, rmp_serde::encode::Error> {
+    pub(super) fn encode(change: &Change) -> Result<ByteBuf, rmp_serde::encode::Error> {
         let packed = change.object.as_ref().and_then(|object| object.packed_bytes());
         let mut bytes = Vec::with_capacity(ROOM_BYTES + packed.map_or(0, <[u8]>::len));
         bytes.push(FOUR_FIELDS);
@@ -34,11 +34,11 @@ impl Item {
         Ok(bytes.into())
     }
 
-    pub fn decode_all(items: &[ByteBuf]) -> Result<Vec<Self>, rmp_serde::decode::Error> {
+    pub(super) fn decode_all(items: &[ByteBuf]) -> Result<Vec<Self>, rmp_serde::decode::Error> {
         items.iter().map(|item| rmp_serde::from_slice(item)).collect()
     }
 
-    pub fn apply(self, store: &mut Store) {
+    pub(super) fn apply(self, store: &mut Store) {
         store.follow(self.revision, &self.key, self.value, self.intent);
     }
 }

@@ -71,7 +71,7 @@ fn is_settled(status: &Status) -> bool {
 }
 
 impl Keeper {
-    pub async fn run(self, stop: CancellationToken) {
+    pub(super) async fn run(self, stop: CancellationToken) {
         let (mut metrics, flushed) = (self.raft.metrics(), self.log.flushed());
         let mut standing = None;
         // Silence makes no event, so the clock has to look for it.

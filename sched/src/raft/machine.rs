@@ -31,14 +31,19 @@ pub(super) struct Machine {
 
 impl Machine {
     /// A machine whose first state is what the view holds: the founder's.
-    pub fn of_view(view: View, lineage: Lineage, file: SnapshotFile) -> Self {
+    pub(super) fn of_view(view: View, lineage: Lineage, file: SnapshotFile) -> Self {
         view.write(Store::own);
         let dropped = CancellationToken::new();
         Self { view, lineage, file, applied: None, members: StoredMembers::default(), staging: None, dropped }
     }
 
     /// A machine that goes on from a snapshot, or from nothing.
-    pub fn from_snapshot(view: View, lineage: Lineage, file: SnapshotFile, newest: Option<Record>) -> Self {
+    pub(super) fn from_snapshot(
+        view: View,
+        lineage: Lineage,
+        file: SnapshotFile,
+        newest: Option<Record>,
+    ) -> Self {
         let has_state = newest.is_some();
         let (store, meta) = match newest {
             Some(record) => (record.state.into_store(), record.meta),
@@ -62,22 +67,22 @@ impl Machine {
     }
 
     /// The last entry that the snapshot on the disk covers, from now on.
-    pub fn covers(&self) -> watch::Receiver<Option<Id>> {
+    pub(super) fn covers(&self) -> watch::Receiver<Option<Id>> {
         self.file.covers()
     }
 
     /// Where its snapshots are kept.
-    pub fn file(&self) -> &SnapshotFile {
+    pub(super) fn file(&self) -> &SnapshotFile {
         &self.file
     }
 
     /// Who votes by what is applied.
-    pub fn voters(&self) -> BTreeSet<String> {
+    pub(super) fn voters(&self) -> BTreeSet<String> {
         voters(self.members.membership())
     }
 
     /// Cancelled when the machine is dropped, and so writes to the view no more.
-    pub fn dropped(&self) -> CancellationToken {
+    pub(super) fn dropped(&self) -> CancellationToken {
         self.dropped.clone()
     }
 

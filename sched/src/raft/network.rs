@@ -72,11 +72,11 @@ pub(super) struct Links {
 }
 
 impl Links {
-    pub fn last_progress(&self, peer: NodeId) -> Option<Instant> {
+    pub(super) fn last_progress(&self, peer: NodeId) -> Option<Instant> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner).get(&peer).copied()
     }
 
-    pub fn resign(&self, pause: Duration) {
+    pub(super) fn resign(&self, pause: Duration) {
         *self.resigned_until.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now() + pause);
     }
 
@@ -85,7 +85,7 @@ impl Links {
         until.is_some_and(|until| Instant::now() < until)
     }
 
-    pub async fn ask(&self, peer: &str, request: Request) -> Result<Reply, String> {
+    pub(super) async fn ask(&self, peer: &str, request: Request) -> Result<Reply, String> {
         if self.has_resigned() {
             return Err("this node has resigned for a moment".into());
         }

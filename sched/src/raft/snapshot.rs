@@ -127,7 +127,7 @@ pub(super) struct SnapshotFile {
 }
 
 impl SnapshotFile {
-    pub fn new(storage: Arc<dyn Storage>, path: PathBuf, group: GroupId, epoch: u64) -> Self {
+    pub(super) fn new(storage: Arc<dyn Storage>, path: PathBuf, group: GroupId, epoch: u64) -> Self {
         Self {
             storage,
             path,
@@ -139,11 +139,11 @@ impl SnapshotFile {
         }
     }
 
-    pub fn error(&self, source: impl Into<SnapshotFault>) -> SnapshotError {
+    pub(super) fn error(&self, source: impl Into<SnapshotFault>) -> SnapshotError {
         SnapshotError { path: self.path.clone(), source: source.into() }
     }
 
-    pub fn encode(&self, meta: &Meta, state: &Frozen) -> Result<Vec<u8>, SnapshotError> {
+    pub(super) fn encode(&self, meta: &Meta, state: &Frozen) -> Result<Vec<u8>, SnapshotError> {
         let record = Borrowed { group: &self.group, epoch: self.epoch, meta, state: state.into() };
         // Of room that is not written to nothing is taken; to move what does not fit would take longer than to write it.
         let mut bytes = Vec::new();
@@ -155,7 +155,7 @@ impl SnapshotFile {
     }
 
     /// Checks bytes from the disk or from a peer, and takes them apart.
-    pub fn decode<S: DeserializeOwned>(&self, bytes: &[u8]) -> Result<Record<S>, SnapshotError> {
+    pub(super) fn decode<S: DeserializeOwned>(&self, bytes: &[u8]) -> Result<Record<S>, SnapshotError> {
         let record: Record<S> = unseal(KIND, bytes).map_err(|error| self.error(error))?;
         if (&record.group, record.epoch) != (&self.group, self.epoch) {
             return Err(self.error(SnapshotFault::Foreign { group: record.group, epoch: record.epoch }));
@@ -165,7 +165,7 @@ impl SnapshotFile {
 
     /// Puts a snapshot in place of the last one, on the disk when it returns. An older one than what is there is
     /// left out.
-    pub fn write(&self, covers: Option<Id>, bytes: &[u8]) -> Result<(), SnapshotError> {
+    pub(super) fn write(&self, covers: Option<Id>, bytes: &[u8]) -> Result<(), SnapshotError> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         if covers < *self.newest.borrow() {
             return Ok(());
@@ -177,17 +177,17 @@ impl SnapshotFile {
     }
 
     /// How long the newest one is; 0 if there is none.
-    pub fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
 
     /// The last entry that the newest one on the disk covers, from now on.
-    pub fn covers(&self) -> watch::Receiver<Option<Id>> {
+    pub(super) fn covers(&self) -> watch::Receiver<Option<Id>> {
         self.newest.subscribe()
     }
 
     /// The bytes of the newest one and what they say, if there is one.
-    pub fn read<S: DeserializeOwned>(&self) -> Result<Option<Saved<S>>, SnapshotError> {
+    pub(super) fn read<S: DeserializeOwned>(&self) -> Result<Option<Saved<S>>, SnapshotError> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let bytes = self.storage.read(&self.path, MAX_SNAPSHOT_BYTES).map_err(|error| self.error(error))?;
         let Some(bytes) = bytes else { return Ok(None) };

@@ -109,7 +109,7 @@ impl Gaps {
 
 impl Pulse {
     /// The leader of a term spoke and was accepted.
-    pub fn heard_leader(&self, term: u64, had_quorum: bool) {
+    pub(super) fn heard_leader(&self, term: u64, had_quorum: bool) {
         self.heard_leader_at(Instant::now(), term, had_quorum);
     }
 
@@ -124,28 +124,28 @@ impl Pulse {
 
     /// How long a leader may be silent before somebody else is wanted: `lease`, or longer where leaders that were alive have
     /// lately been silent for almost as long or longer (a network that delays and loses, a starved desktop).
-    pub fn patience(&self, lease: Duration) -> Duration {
+    pub(super) fn patience(&self, lease: Duration) -> Duration {
         let longest = self.gaps.lock().unwrap_or_else(PoisonError::into_inner).longest();
         lease.max((longest * 3 / 2).min(LONGEST_PATIENCE))
     }
 
-    pub fn backoff(&self) -> MutexGuard<'_, ElectionBackoff> {
+    pub(super) fn backoff(&self) -> MutexGuard<'_, ElectionBackoff> {
         self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// How long ago a leader was heard.
-    pub fn silence(&self) -> Option<Duration> {
+    pub(super) fn silence(&self) -> Option<Duration> {
         let heard = *self.heard.lock().unwrap_or_else(PoisonError::into_inner);
         heard.map(|heard| heard.at.elapsed())
     }
 
     /// A voter answered this node as its leader.
-    pub fn answered(&self, id: NodeId) {
+    pub(super) fn answered(&self, id: NodeId) {
         self.answers.lock().unwrap_or_else(PoisonError::into_inner).insert(id, Instant::now());
     }
 
     /// For how long one has not.
-    pub fn unanswered(&self, id: NodeId) -> Duration {
+    pub(super) fn unanswered(&self, id: NodeId) -> Duration {
         let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         answers.get(&id).map_or(Duration::MAX, Instant::elapsed)
     }
@@ -155,16 +155,16 @@ impl Pulse {
         heard.is_some_and(|heard| heard.had_quorum && heard.at.elapsed() <= limit)
     }
 
-    pub fn counts(&self, id: NodeId) -> bool {
+    pub(super) fn counts(&self, id: NodeId) -> bool {
         self.voters.lock().unwrap_or_else(PoisonError::into_inner).contains(&id)
     }
 
     /// These vote by what is committed.
-    pub fn settled(&self, voters: BTreeSet<String>) {
+    pub(super) fn settled(&self, voters: BTreeSet<String>) {
         *self.settled.lock().unwrap_or_else(PoisonError::into_inner) = voters;
     }
 
-    pub fn leads_with_quorum(&self) -> bool {
+    pub(super) fn leads_with_quorum(&self) -> bool {
         self.leads_with_quorum.load(Ordering::Relaxed)
     }
 }

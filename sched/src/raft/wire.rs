@@ -67,7 +67,7 @@ pub(super) struct SnapshotPart {
 
 impl SnapshotPart {
     /// The last entry that the snapshot covers.
-    pub fn last(&self) -> Option<Id> {
+    pub(super) fn last(&self) -> Option<Id> {
         self.meta.last_log_id
     }
 }
@@ -164,13 +164,13 @@ impl Request {
     }
 
     /// Whether it comes from a leader (and not from one who would like to be).
-    pub fn leads(&self) -> bool {
+    pub(super) fn leads(&self) -> bool {
         matches!(self, Self::Append { .. } | Self::Snapshot { .. } | Self::Alive { .. })
     }
 
     /// Checks what openraft takes for granted: each speaks in its own name, only an elected leader sends
     /// entries, and they are in order.
-    pub fn check(&self, from: &str, sender: NodeId) -> Result<(), Rejected> {
+    pub(super) fn check(&self, from: &str, sender: NodeId) -> Result<(), Rejected> {
         if let Some(ballot) = self.ballot()
             && (ballot.leader_id().voted_for() != Some(sender) || ballot.is_committed() != self.leads())
         {

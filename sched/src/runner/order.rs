@@ -16,12 +16,15 @@ pub(super) struct Order {
 }
 
 impl Order {
-    pub fn new(propose: Arc<dyn Propose>, at_once: usize) -> Self {
+    pub(super) fn new(propose: Arc<dyn Propose>, at_once: usize) -> Self {
         Self { propose, at_once, slots: Semaphore::new(at_once) }
     }
 
     /// Returns what there is to tell of, and the last reason why something has not happened.
-    pub async fn carry_out(self: Arc<Self>, proposal: Proposal) -> (Origin, Vec<Note>, Result<(), String>) {
+    pub(super) async fn carry_out(
+        self: Arc<Self>,
+        proposal: Proposal,
+    ) -> (Origin, Vec<Note>, Result<(), String>) {
         let Proposal { origin, txns, apart, notes: mut told } = proposal;
         for txn in txns {
             // Later ones may rest on it.

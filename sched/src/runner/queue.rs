@@ -19,7 +19,7 @@ pub(super) struct Queue {
 
 impl Queue {
     /// Asks for `key` at `at`, or earlier if it was asked for earlier.
-    pub fn add(&mut self, controller: usize, key: Key, at: Duration) {
+    pub(super) fn add(&mut self, controller: usize, key: Key, at: Duration) {
         let item = (controller, key);
         if let Some(&before) = self.when.get(&item) {
             if before <= at {
@@ -32,20 +32,20 @@ impl Queue {
     }
 
     /// Asks for `key` because of a change: now, or at the end of its cooldown.
-    pub fn wake(&mut self, controller: usize, key: Key, now: Duration) {
+    pub(super) fn wake(&mut self, controller: usize, key: Key, now: Duration) {
         let item = (controller, key);
         let at = self.cooling.get(&item).map_or(now, |until| now.max(*until));
         self.add(controller, item.1, at);
     }
 
-    pub fn cool(&mut self, controller: usize, key: &Key, now: Duration, cooldown: Duration) {
+    pub(super) fn cool(&mut self, controller: usize, key: &Key, now: Duration, cooldown: Duration) {
         if !cooldown.is_zero() {
             self.cooling.insert((controller, key.clone()), now + cooldown);
         }
     }
 
     /// Asks now for what waits in a namespace.
-    pub fn hasten(&mut self, namespace: &str, now: Duration) {
+    pub(super) fn hasten(&mut self, namespace: &str, now: Duration) {
         let waiting = self.due.iter().filter(|(at, (_, key))| *at > now && key.namespace == namespace);
         let waiting: Vec<Item> = waiting.map(|(_, item)| item.clone()).collect();
         for (controller, key) in waiting {
@@ -54,7 +54,7 @@ impl Queue {
     }
 
     /// Asks again after a failure: `min` doubled for each failure in a row, at most `max`.
-    pub fn retry(&mut self, controller: usize, key: Key, now: Duration, min: Duration, max: Duration) {
+    pub(super) fn retry(&mut self, controller: usize, key: Key, now: Duration, min: Duration, max: Duration) {
         let failures = self.failures.entry((controller, key.clone())).or_default();
         let wait = min.saturating_mul(1 << (*failures).min(16)).min(max);
         *failures = failures.saturating_add(1);
@@ -68,11 +68,11 @@ impl Queue {
     }
 
     /// Forgets the failures of a key that went well.
-    pub fn settled(&mut self, controller: usize, key: &Key) {
+    pub(super) fn settled(&mut self, controller: usize, key: &Key) {
         self.failures.remove(&(controller, key.clone()));
     }
 
-    pub fn take(&mut self, most: usize, now: Duration) -> Vec<Item> {
+    pub(super) fn take(&mut self, most: usize, now: Duration) -> Vec<Item> {
         self.cooling.retain(|_, until| *until > now);
         let mut taken = Vec::new();
         while taken.len() < most {
@@ -88,11 +88,11 @@ impl Queue {
         taken
     }
 
-    pub fn has_ready(&self, now: Duration) -> bool {
+    pub(super) fn has_ready(&self, now: Duration) -> bool {
         self.due.first().is_some_and(|(at, _)| *at <= now)
     }
 
-    pub fn next_due(&self) -> Option<Duration> {
+    pub(super) fn next_due(&self) -> Option<Duration> {
         self.due.first().map(|(at, _)| *at)
     }
 }

@@ -90,7 +90,7 @@ impl Turn {
     }
 
     /// Adds controllers of other crates. Call it before [`Turn::start_over`].
-    pub fn add_controllers(&mut self, controllers: Vec<Box<dyn Controller>>) {
+    pub(crate) fn add_controllers(&mut self, controllers: Vec<Box<dyn Controller>>) {
         self.controllers.extend(controllers);
     }
 
@@ -131,7 +131,7 @@ impl Turn {
     }
 
     /// Gossip says something new of the members.
-    pub fn nodes_changed(&mut self, now: Duration) {
+    pub(crate) fn nodes_changed(&mut self, now: Duration) {
         self.next_nodes = now;
     }
 
@@ -212,12 +212,12 @@ impl Turn {
         self.sort(one_by_one(plan), now)
     }
 
-    pub fn has_ready(&self, now: Duration) -> bool {
+    pub(crate) fn has_ready(&self, now: Duration) -> bool {
         self.queue.has_ready(now)
     }
 
     /// When to go on at the latest although nothing changes.
-    pub fn next_due(&self) -> Duration {
+    pub(crate) fn next_due(&self) -> Duration {
         let due = self.queue.next_due().unwrap_or(self.next_nodes);
         due.min(self.next_nodes).min(self.next_placement)
     }

@@ -52,14 +52,14 @@ pub(super) struct Class {
 
 impl Class {
     /// The first pod, or the one after `position`.
-    pub fn next(&self, position: Option<&Position>) -> Option<Arc<Position>> {
+    pub(super) fn next(&self, position: Option<&Position>) -> Option<Arc<Position>> {
         let from = position.map_or(Bound::Unbounded, Bound::Excluded);
         self.queue.range::<Position, _>((from, Bound::Unbounded)).next().cloned()
     }
 
     /// Calls `report` for the pods that may not show `message`, until it returns `None`. It returns
     /// whether the pod needed a write. Such a pod is called for again until its change arrives.
-    pub fn report(&mut self, message: &str, mut report: impl FnMut(&Key) -> Option<bool>) {
+    pub(super) fn report(&mut self, message: &str, mut report: impl FnMut(&Key) -> Option<bool>) {
         if self.message != message {
             self.message = message.to_owned();
             self.outdated = self.queue.clone();
@@ -112,7 +112,7 @@ impl Index for Backlog {
 
 impl Backlog {
     /// The pending pods in turn, except those of `refused` classes.
-    pub fn turns(&self, refused: &BTreeSet<ClassId>) -> Turns {
+    pub(super) fn turns(&self, refused: &BTreeSet<ClassId>) -> Turns {
         let classes = self.classes.iter().filter(|(id, _)| !refused.contains(*id));
         let running = self.shares.values().zip(self.bound.values().map(|demand| demand.assumed_cpu));
         Turns::new(classes, running, &self.recent)

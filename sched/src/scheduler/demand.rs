@@ -42,7 +42,7 @@ pub(super) struct Demand {
     pub key: Key,
     pub pod: Arc<Pod>,
     pub labels: Labels,
-    pub controller_uid: Option<String>,
+    pub(crate) controller_uid: Option<String>,
     pub requests: Amounts,
     pub ports: BTreeSet<HostPort>,
     /// As engines list them.
@@ -51,8 +51,8 @@ pub(super) struct Demand {
     /// Set just before a node is chosen; see [`super::avoid`].
     pub avoided: BTreeSet<String>,
     /// For comparing nodes only: with a figure for pods that request nothing.
-    pub assumed_cpu: i64,
-    pub assumed_memory: i64,
+    pub(crate) assumed_cpu: i64,
+    pub(crate) assumed_memory: i64,
     violation: OnceLock<Option<Violation>>,
 }
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// What a node and a daemon's pod are to each other. Room is no question here: a pod without room waits for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hosting {
+pub(crate) enum Hosting {
     /// The pod is to run there.
     Wanted,
     /// It is not to be started there; one that runs may stay (a taint `NoSchedule` came later).
@@ -21,19 +21,15 @@ pub enum Hosting {
 
 /// A daemon's pod, prepared once to be held against many nodes.
 #[derive(Debug)]
-pub struct Daemon(Demand);
+pub(crate) struct Daemon(Demand);
 
 impl Daemon {
-    pub fn new(pod: Pod) -> Self {
+    pub(crate) fn new(pod: Pod) -> Self {
         Self(Demand::new(Key::of::<Pod>("", ""), Arc::new(pod)))
     }
 
-    pub fn hosting(&self, name: &str, node: &Node) -> Hosting {
-        self.try_hosting(name, node).unwrap_or(Hosting::Unwanted)
-    }
-
     /// Fails for a node that the pod selects, but that is confined and would refuse it.
-    pub(crate) fn try_hosting(&self, name: &str, node: &Node) -> Result<Hosting, &Violation> {
+    pub(crate) fn hosting(&self, name: &str, node: &Node) -> Result<Hosting, &Violation> {
         let machine = Machine::bare(name.to_owned(), node);
         if !filter::is_chosen(&self.0, &machine) || lacks_fencing_for(&machine.labels, &self.0.pod) {
             return Ok(Hosting::Unwanted);

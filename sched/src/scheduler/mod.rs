@@ -11,7 +11,7 @@ mod explain;
 mod filter;
 mod holds;
 mod host_paths;
-pub mod hosting;
+pub(crate) mod hosting;
 mod image;
 mod inputs;
 mod locality;

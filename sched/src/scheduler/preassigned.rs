@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use std::sync::Arc;
 
 /// The annotation that the leader adds to such a pod, together with [`ATTEMPT`].
-pub const PREASSIGNED: &str = "gaggle.dev/preassigned";
+pub(crate) const PREASSIGNED: &str = "gaggle.dev/preassigned";
 
 pub fn is_preassigned(pod: &Pod) -> bool {
     let has = |name| pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(name));

@@ -47,7 +47,7 @@ impl Round {
     }
 
     /// Whether pods have been looked at in vain that are not looked at again before the round is over.
-    pub fn is_under_way(&self) -> bool {
+    pub(crate) fn is_under_way(&self) -> bool {
         !self.tried.is_empty() || !self.refused.is_empty()
     }
 }

@@ -103,20 +103,20 @@ pub(super) struct Blocks<V> {
 }
 
 impl<V> Blocks<V> {
-    pub fn new(codec: Codec<V>) -> Self {
+    pub(super) fn new(codec: Codec<V>) -> Self {
         Self { blocks: OrdMap::new(), len: 0, codec }
     }
 
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.len
     }
 
-    pub fn get(&self, name: &str) -> Option<Encoded<'_, V>> {
+    pub(super) fn get(&self, name: &str) -> Option<Encoded<'_, V>> {
         let (_, block) = self.blocks.get_prev(name)?;
         block.find(name).next().map(|index| Encoded { block, index, codec: self.codec })
     }
 
-    pub fn starting_at<'a>(
+    pub(super) fn starting_at<'a>(
         &'a self,
         first: &str,
     ) -> impl Iterator<Item = (&'a str, Encoded<'a, V>)> + use<'a, V> {
@@ -130,7 +130,7 @@ impl<V> Blocks<V> {
     }
 
     /// Inserts, replaces or removes a value. Returns the one that was there.
-    pub fn set(&mut self, name: &str, value: Option<&V>) -> Option<V> {
+    pub(super) fn set(&mut self, name: &str, value: Option<&V>) -> Option<V> {
         let (key, block) = match self.blocks.get_prev(name) {
             Some((key, block)) => (key.clone(), block.clone()),
             None => (Arc::from(""), Arc::new(Block::new(&[]))),
@@ -161,7 +161,7 @@ impl<V> Blocks<V> {
     }
 
     #[cfg(test)]
-    pub fn cached_blocks(&self) -> usize {
+    pub(super) fn cached_blocks(&self) -> usize {
         self.blocks.values().filter(|block| block.decoded.get().is_some()).count()
     }
 }

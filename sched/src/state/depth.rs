@@ -19,7 +19,7 @@ pub fn levels(value: &Value) -> usize {
 
 impl Txn {
     /// Whether none of its objects is nested deeper than [`MAX_DEPTH`].
-    pub fn is_shallow(&self) -> bool {
+    pub(crate) fn is_shallow(&self) -> bool {
         self.writes.iter().all(|write| match write {
             Write::Put { value, .. } | Write::Status { status: value, .. } => levels(value) <= MAX_DEPTH,
             Write::Delete { .. } => true,

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// How many changes are kept for watches. A watch that asks for older ones is told `Expired` and lists again.
-pub const HISTORY_LIMIT: usize = 8192;
+pub(crate) const HISTORY_LIMIT: usize = 8192;
 /// The same in bytes of compact objects. A version counts twice, as one change's result and the next one's start.
 pub(super) const HISTORY_BYTES: usize = 64 << 20;
 /// For internal records. A replica that falls further behind than this receives a snapshot.
@@ -60,29 +60,29 @@ fn compact(change: &Change) -> Arc<Change> {
 
 impl History {
     /// For API objects, starting after `revision`.
-    pub fn of_objects(revision: Revision) -> Self {
+    pub(super) fn of_objects(revision: Revision) -> Self {
         let (cold, hot) = Default::default();
         Self { cold, hot, compacted: revision, max_changes: HISTORY_LIMIT, max_bytes: HISTORY_BYTES }
     }
 
     /// Internal records have a history of their own, so that a busy volume does not expire the watches of API clients.
-    pub fn of_records() -> Self {
+    pub(super) fn of_records() -> Self {
         Self { max_changes: usize::MAX, max_bytes: RECORD_BYTES, ..Self::of_objects(Revision::default()) }
     }
 
-    pub fn push(&mut self, change: Change) {
+    pub(super) fn push(&mut self, change: Change) {
         self.hot.push(Arc::new(change));
     }
 
     /// Takes back what was pushed since the last [`History::trim`].
-    pub fn roll_back_to(&mut self, revision: Revision) {
+    pub(crate) fn roll_back_to(&mut self, revision: Revision) {
         while let Some(change) = self.hot.changes.pop_back_if(|change| change.revision > revision) {
             self.hot.bytes -= weight(&change);
         }
     }
 
     /// Enforces the bounds. `cooled` is called with each change that is no longer among the newest.
-    pub fn trim(&mut self, mut cooled: impl FnMut(&Change)) {
+    pub(super) fn trim(&mut self, mut cooled: impl FnMut(&Change)) {
         while (self.hot.changes.len() > HOT_CHANGES || self.hot.bytes > HOT_BYTES)
             && let Some(change) = self.hot.pop_oldest()
         {
@@ -98,7 +98,7 @@ impl History {
     }
 
     /// Drops the newest change that `is_last` selects, and all before it.
-    pub fn drop_through(&mut self, is_last: impl Fn(&Change) -> bool) {
+    pub(crate) fn drop_through(&mut self, is_last: impl Fn(&Change) -> bool) {
         let mut changes = self.cold.changes.iter().chain(&self.hot.changes);
         let Some(last) = changes.rfind(|change| is_last(change)).map(|change| change.revision) else {
             return;
@@ -111,11 +111,11 @@ impl History {
         self.compacted = last;
     }
 
-    pub fn expired(&self) -> Expired {
+    pub(super) fn expired(&self) -> Expired {
         Expired { oldest: self.compacted }
     }
 
-    pub fn after(&self, revision: Revision) -> Result<Vec<Arc<Change>>, Expired> {
+    pub(super) fn after(&self, revision: Revision) -> Result<Vec<Arc<Change>>, Expired> {
         if revision < self.compacted {
             return Err(self.expired());
         }
@@ -124,7 +124,7 @@ impl History {
     }
 
     /// Only the keys of [`History::after`].
-    pub fn keys_after(&self, revision: Revision) -> Option<impl Iterator<Item = &Key>> {
+    pub(crate) fn keys_after(&self, revision: Revision) -> Option<impl Iterator<Item = &Key>> {
         let changes = self.cold.after(revision).chain(self.hot.after(revision));
         (revision >= self.compacted).then_some(changes.map(|change| &change.key))
     }

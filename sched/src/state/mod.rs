@@ -20,7 +20,8 @@ mod view;
 pub use by_key::{ByKey, Place};
 pub use depth::{MAX_DEPTH, levels};
 pub use gaps::Gaps;
-pub use history::HISTORY_LIMIT;
+#[cfg(test)]
+pub(crate) use history::HISTORY_LIMIT;
 pub use key::{Key, Resource, resource_of};
 pub use object::{Object, is_final_phase};
 pub(crate) use records::{Stored, record_value};

@@ -15,11 +15,11 @@ pub(super) struct Ordered {
 }
 
 impl Ordered {
-    pub fn get(&self, id: TxnId) -> Option<Revision> {
+    pub(super) fn get(&self, id: TxnId) -> Option<Revision> {
         self.by_id.get(&id).copied()
     }
 
-    pub fn insert(&mut self, id: TxnId, revision: Revision) {
+    pub(super) fn insert(&mut self, id: TxnId, revision: Revision) {
         if self.by_id.insert(id, revision).is_none() {
             self.oldest_first.push_back(id);
         }
@@ -31,7 +31,7 @@ impl Ordered {
     }
 
     /// Oldest first.
-    pub fn list(&self) -> Vec<(TxnId, Revision)> {
+    pub(super) fn list(&self) -> Vec<(TxnId, Revision)> {
         self.oldest_first.iter().filter_map(|id| Some((*id, self.get(*id)?))).collect()
     }
 }

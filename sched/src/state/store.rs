@@ -221,7 +221,7 @@ impl Store {
     }
 
     /// Gives the right back, when this node's group stops.
-    pub fn disown(&mut self) {
+    pub(crate) fn disown(&mut self) {
         self.claim += 1;
         self.owned = false;
     }
@@ -240,7 +240,7 @@ impl Store {
         Some(Claim(self.claim))
     }
 
-    pub fn is_claimed_by(&self, claim: Claim) -> bool {
+    pub(crate) fn is_claimed_by(&self, claim: Claim) -> bool {
         self.claim == claim.0
     }
 
@@ -319,7 +319,7 @@ impl Store {
     }
 
     /// Keys of the objects of a resource and namespace that name no owner at all, in order of name.
-    pub fn ownerless<'a>(
+    pub(crate) fn ownerless<'a>(
         &'a self,
         resource: &Resource,
         namespace: &'a str,
@@ -333,7 +333,7 @@ impl Store {
     }
 
     /// Every name that is some object's `spec.nodeName`.
-    pub fn nodes_in_use(&self) -> BTreeSet<&str> {
+    pub(crate) fn nodes_in_use(&self) -> BTreeSet<&str> {
         self.by_node.keys().map(String::as_str).collect()
     }
 
@@ -373,7 +373,7 @@ impl Store {
     }
 
     /// As [`Store::changes_after`], including the changes of internal records: what a replica needs.
-    pub fn all_changes_after(&self, revision: Revision) -> Result<Vec<Arc<Change>>, Expired> {
+    pub(crate) fn all_changes_after(&self, revision: Revision) -> Result<Vec<Arc<Change>>, Expired> {
         let mut changes = self.changes_after(revision)?;
         changes.extend(self.record_history.after(revision)?);
         changes.sort_by_key(|change| change.revision);

@@ -25,11 +25,11 @@ pub(super) struct Edit<'a> {
 }
 
 impl Edit<'_> {
-    pub fn tree(&self) -> Tree<'_> {
+    pub(super) fn tree(&self) -> Tree<'_> {
         self.draft.records().tree(self.volume)
     }
 
-    pub fn apply(&mut self, op: &FileOp) -> Result<(), Error> {
+    pub(super) fn apply(&mut self, op: &FileOp) -> Result<(), Error> {
         match op {
             FileOp::Create { parent, name, inode } => {
                 self.check_free(*parent, name)?;
@@ -67,7 +67,7 @@ impl Edit<'_> {
     }
 
     /// Checks that a directory can take a new name. It makes no edit.
-    pub fn check_free(&mut self, parent: Ino, name: &[u8]) -> Result<(), Error> {
+    pub(super) fn check_free(&mut self, parent: Ino, name: &[u8]) -> Result<(), Error> {
         check_name(name)?;
         match self.tree().find(parent, name)? {
             Some(_) => Err(Error::Exists),
@@ -76,7 +76,7 @@ impl Edit<'_> {
     }
 
     /// Gives an inode another name.
-    pub fn link(&mut self, ino: Ino, parent: Ino, name: &[u8]) -> Result<(), Error> {
+    pub(super) fn link(&mut self, ino: Ino, parent: Ino, name: &[u8]) -> Result<(), Error> {
         let inode = self.tree().inode(ino)?;
         if inode.is_directory() {
             return Err(Error::IsDirectory);
@@ -206,7 +206,7 @@ impl Edit<'_> {
         self.touch(to.0).map(drop)
     }
 
-    pub fn update(
+    pub(super) fn update(
         &mut self,
         ino: Ino,
         attributes: &Attributes,

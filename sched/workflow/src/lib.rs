@@ -23,7 +23,6 @@ pub mod validate;
 
 pub use controller::controllers;
 pub use merge::merge;
-pub use time::parse_duration;
 
 use serde_json::Value;
 

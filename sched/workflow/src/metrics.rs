@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The label that tells the series of different namespaces apart.
-pub const NAMESPACE_LABEL: &str = "workflow_namespace";
+pub(crate) const NAMESPACE_LABEL: &str = "workflow_namespace";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SeriesKind {

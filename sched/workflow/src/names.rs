@@ -11,7 +11,7 @@ pub(crate) const CONTROLLER: &str = "workflow-controller";
 
 pub const WORKFLOWS: Resource = Resource::fixed("workflows.argoproj.io");
 pub const TEMPLATES: Resource = Resource::fixed("workflowtemplates.argoproj.io");
-pub const CLUSTER_TEMPLATES: Resource = Resource::fixed("clusterworkflowtemplates.argoproj.io");
+pub(crate) const CLUSTER_TEMPLATES: Resource = Resource::fixed("clusterworkflowtemplates.argoproj.io");
 pub const CRON_WORKFLOWS: Resource = Resource::fixed("cronworkflows.argoproj.io");
 pub(crate) const PODS: Resource = Resource::fixed("pods");
 pub(crate) const CLAIMS: Resource = Resource::fixed("persistentvolumeclaims");
@@ -21,7 +21,7 @@ pub(crate) const CONFIG_MAPS: Resource = Resource::fixed("configmaps");
 pub const WORKFLOW: &str = "workflows.argoproj.io/workflow";
 pub const PHASE: &str = "workflows.argoproj.io/phase";
 pub const COMPLETED: &str = "workflows.argoproj.io/completed";
-pub const CRON_WORKFLOW: &str = "workflows.argoproj.io/cron-workflow";
+pub(crate) const CRON_WORKFLOW: &str = "workflows.argoproj.io/cron-workflow";
 pub(crate) const TEMPLATE: &str = "workflows.argoproj.io/workflow-template";
 pub(crate) const CLUSTER_TEMPLATE: &str = "workflows.argoproj.io/cluster-workflow-template";
 pub const RESUBMITTED_FROM: &str = "workflows.argoproj.io/resubmitted-from-workflow";
@@ -61,7 +61,7 @@ pub(crate) fn digest(text: &str) -> String {
     format!("{number:032x}")
 }
 
-pub fn owner_reference(owner: &Object) -> Value {
+pub(crate) fn owner_reference(owner: &Object) -> Value {
     let value = owner.value();
     json!({
         "apiVersion": API_VERSION, "kind": value["kind"], "name": value["metadata"]["name"],
@@ -70,7 +70,7 @@ pub fn owner_reference(owner: &Object) -> Value {
 }
 
 /// The key and uid of the Workflow that owns an object.
-pub fn owning_workflow<'a>(key: &Key, object: &'a Object) -> Option<(Key, &'a str)> {
+pub(crate) fn owning_workflow<'a>(key: &Key, object: &'a Object) -> Option<(Key, &'a str)> {
     let mut owners = object.value()["metadata"]["ownerReferences"].as_array()?.iter();
     let owner = owners.find(|owner| owner["kind"] == "Workflow")?;
     Some((Key::new(WORKFLOWS, &key.namespace, owner["name"].as_str()?), owner["uid"].as_str()?))

@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub const RUNS: Resource = Resource::fixed("workflowruns.gaggle.dev");
 pub const NODES: Resource = Resource::fixed("workflownodes.gaggle.dev");
 /// Written once: a workflow's program, and the items of its loops.
-pub const CONSTANTS: Resource = Resource::fixed("workflowconstants.gaggle.dev");
+pub(crate) const CONSTANTS: Resource = Resource::fixed("workflowconstants.gaggle.dev");
 pub const LOCKS: Resource = Resource::fixed("workflowlocks.gaggle.dev");
 /// One per time series. No workflow owns them.
 pub const METRICS: Resource = Resource::fixed("workflowmetrics.gaggle.dev");
@@ -173,7 +173,7 @@ pub struct Node {
 }
 
 impl Node {
-    pub fn is_daemoned(&self) -> bool {
+    pub(crate) fn is_daemoned(&self) -> bool {
         self.ip.is_some() && !self.phase.is_finished()
     }
 
@@ -210,7 +210,7 @@ pub struct FanOut {
     pub open: Vec<usize>,
     pub succeeded: usize,
     pub failed: usize,
-    pub errored: usize,
+    pub(crate) errored: usize,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -218,7 +218,7 @@ pub struct FanOut {
 pub struct Memo {
     pub cache_name: String,
     pub key: String,
-    pub hit: bool,
+    pub(crate) hit: bool,
 }
 
 /// Resolved inputs or outputs.
@@ -307,7 +307,7 @@ impl<'a> Records<'a> {
         Some(Self { store, key, workflow: store.get(key)? })
     }
 
-    pub fn run_key(&self) -> Key {
+    pub(crate) fn run_key(&self) -> Key {
         Key::new(RUNS, &self.key.namespace, self.workflow.uid())
     }
 

@@ -82,7 +82,7 @@ impl What {
 }
 
 /// Faults for a run of `nodes` machines, in order of time.
-pub fn draw(random: &mut Random, nodes: usize, until: Micros) -> Vec<Fault> {
+pub(crate) fn draw(random: &mut Random, nodes: usize, until: Micros) -> Vec<Fault> {
     let mut faults = Vec::new();
     // Some runs are rough, some have one or two faults with time between.
     let gap = *random.pick(&[SECOND / 2, SECOND, 2 * SECOND, 5 * SECOND]);

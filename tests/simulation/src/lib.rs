@@ -4,13 +4,13 @@
 //! which one it was, what was violated, and what happened last. [`safety`] asks who may act, and [`work`] what
 //! becomes of what is ordered then.
 
-pub mod clock;
-pub mod faults;
-pub mod network;
-pub mod queue;
+mod clock;
+mod faults;
+mod network;
+mod queue;
 pub mod raft;
-pub mod random;
+mod random;
 pub mod safety;
 pub mod shrink;
-pub mod trace;
+mod trace;
 pub mod work;

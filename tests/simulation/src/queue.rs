@@ -6,7 +6,7 @@ use std::collections::BinaryHeap;
 
 /// Events by time; those of the same moment in the order in which they were made.
 #[derive(Debug)]
-pub struct Queue<E> {
+pub(crate) struct Queue<E> {
     waiting: BinaryHeap<Reverse<Waiting<E>>>,
     made: u64,
     now: Micros,
@@ -46,21 +46,21 @@ impl<E> Default for Queue<E> {
 }
 
 impl<E> Queue<E> {
-    pub fn now(&self) -> Micros {
+    pub(crate) fn now(&self) -> Micros {
         self.now
     }
 
-    pub fn after(&mut self, micros: Micros, event: E) {
+    pub(crate) fn after(&mut self, micros: Micros, event: E) {
         self.at(self.now + micros, event);
     }
 
-    pub fn at(&mut self, at: Micros, event: E) {
+    pub(crate) fn at(&mut self, at: Micros, event: E) {
         self.made += 1;
         self.waiting.push(Reverse(Waiting { at: at.max(self.now), order: self.made, event }));
     }
 
     /// The next event; it is then the time at which that happens.
-    pub fn pop(&mut self) -> Option<E> {
+    pub(crate) fn pop(&mut self) -> Option<E> {
         let Reverse(next) = self.waiting.pop()?;
         self.now = next.at;
         Some(next.event)

@@ -17,7 +17,7 @@ impl Trace {
         Self { on, lines: VecDeque::new() }
     }
 
-    pub fn note(&mut self, now: Micros, who: &str, what: impl FnOnce() -> String) {
+    pub(crate) fn note(&mut self, now: Micros, who: &str, what: impl FnOnce() -> String) {
         if !self.on {
             return;
         }
@@ -28,7 +28,7 @@ impl Trace {
         self.lines.push_back(format!("{seconds:4}.{micros:06} {who:>3} {}", what()));
     }
 
-    pub fn last(&self, count: usize) -> impl Iterator<Item = &String> {
+    pub(crate) fn last(&self, count: usize) -> impl Iterator<Item = &String> {
         self.lines.iter().skip(self.lines.len().saturating_sub(count))
     }
 }

@@ -8,9 +8,9 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// Longer than a pod takes to start while some dozen others do.
-pub const STARTS: Duration = Duration::from_secs(100);
+pub(crate) const STARTS: Duration = Duration::from_secs(100);
 /// Probes that give up after half a minute, and a minute that has to begin.
-pub const LATER: Duration = Duration::from_secs(130);
+pub(crate) const LATER: Duration = Duration::from_secs(130);
 
 /// A file, applied in a namespace.
 pub struct Case<'a> {
@@ -18,7 +18,7 @@ pub struct Case<'a> {
     pub namespace: &'a str,
     pub cluster: &'a Cluster<'a>,
     /// The longest that anything is waited for, if it is known not to come.
-    pub patience: Option<Duration>,
+    pub(crate) patience: Option<Duration>,
     /// What was applied, as `kubectl -o name` writes it: `deployment.apps/web`.
     pub objects: Vec<String>,
 }
@@ -29,7 +29,7 @@ impl Case<'_> {
     }
 
     /// A command in the case's namespace, whatever becomes of it.
-    pub fn try_kubectl(&self, line: &str) -> Result<Outcome> {
+    pub(crate) fn try_kubectl(&self, line: &str) -> Result<Outcome> {
         self.cluster.kubectl(&format!("-n {} {line}", self.namespace), "")
     }
 
@@ -136,7 +136,7 @@ impl Case<'_> {
     }
 
     /// Waits until a field of an object is so.
-    pub fn becomes(&self, object: &str, path: &str, wanted: &str) -> Result<()> {
+    pub(crate) fn becomes(&self, object: &str, path: &str, wanted: &str) -> Result<()> {
         poll(self.within(STARTS), &format!("{object} {path} to be {wanted}"), || {
             self.is(object, path, wanted).map(Some)
         })
@@ -145,13 +145,13 @@ impl Case<'_> {
 
 /// A condition of an object's status.
 #[must_use]
-pub fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
+pub(super) fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
     object["status"]["conditions"].as_array()?.iter().find(|condition| condition["type"] == kind)
 }
 
 /// Of a pod's containers: how many are ready, and how many there are, sidecars included.
 #[must_use]
-pub fn ready_of(pod: &Value) -> (usize, usize) {
+pub(crate) fn ready_of(pod: &Value) -> (usize, usize) {
     let list = |list: &str| pod["status"][list].as_array().cloned().unwrap_or_default();
     let sidecars: Vec<&str> = pod["spec"]["initContainers"]
         .as_array()
@@ -171,7 +171,7 @@ pub fn ready_of(pod: &Value) -> (usize, usize) {
 
 /// How often a pod's containers were started again.
 #[must_use]
-pub fn restarts(pod: &Value) -> u64 {
+pub(super) fn restarts(pod: &Value) -> u64 {
     let statuses = pod["status"]["containerStatuses"].as_array().cloned().unwrap_or_default();
     statuses.iter().filter_map(|status| status["restartCount"].as_u64()).sum()
 }

@@ -22,12 +22,12 @@ use std::path::{Path, PathBuf};
 pub struct Row {
     pub file: String,
     /// The files that belong together, if any do.
-    pub bundle: String,
+    pub(crate) bundle: String,
     pub order: u32,
     /// In people's words.
     pub expected: String,
     pub kinds: Vec<String>,
-    pub features: Vec<String>,
+    pub(crate) features: Vec<String>,
     pub images: Vec<String>,
     /// The manifest itself.
     pub text: String,
@@ -53,7 +53,7 @@ impl Row {
 
     /// The namespace that the manifest itself names.
     #[must_use]
-    pub fn own_namespace(&self) -> Option<&str> {
+    pub(crate) fn own_namespace(&self) -> Option<&str> {
         self.text.lines().find_map(|line| line.strip_prefix("  namespace: ")).map(str::trim)
     }
 }

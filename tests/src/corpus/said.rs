@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// What the API must say if it is to refuse the file.
 #[must_use]
-pub fn refusal(row: &Row) -> Option<Vec<&str>> {
+pub(super) fn refusal(row: &Row) -> Option<Vec<&str>> {
     // One line is about four services: those that ask for addresses of the other family are refused.
     if row.says("IPv6-only rejected") && row.text.contains("IPv6") {
         return Some(vec!["spec.ipFamil"]);
@@ -21,7 +21,7 @@ pub fn refusal(row: &Row) -> Option<Vec<&str>> {
 
 /// Whether a refusal says these words: as they are, or each in its turn, where the expectation has put them in other marks.
 #[must_use]
-pub fn is_said(said: &str, words: &str) -> bool {
+pub(crate) fn is_said(said: &str, words: &str) -> bool {
     let bare = |word: &str| word.trim_matches(['"', '(', ')', ':', ',', '.']).to_owned();
     let mut heard = said.split_whitespace().map(bare);
     said.contains(words) || words.split_whitespace().map(bare).all(|word| heard.any(|other| other == word))
@@ -29,7 +29,7 @@ pub fn is_said(said: &str, words: &str) -> bool {
 
 /// Whether the file is only to be kept, and nothing to come of it.
 #[must_use]
-pub fn is_only_kept(row: &Row) -> bool {
+pub(crate) fn is_only_kept(row: &Row) -> bool {
     const ALIVE: [&str; 8] = [
         "CronJob",
         "DaemonSet",
@@ -44,7 +44,7 @@ pub fn is_only_kept(row: &Row) -> bool {
 }
 
 /// Waits until everything that the file makes is as is said of it.
-pub fn check(case: &Case) -> Result<()> {
+pub(super) fn check(case: &Case) -> Result<()> {
     let row = case.row;
     for (kind, resource) in [
         ("deployment.apps", "deployments"),
@@ -178,7 +178,7 @@ fn pod(case: &Case, name: &str) -> Result<()> {
 }
 
 /// Waits until the scheduler says that a pod has no place, in these words.
-pub fn pending(case: &Case, name: &str, why: &str) -> Result<Value> {
+pub(super) fn pending(case: &Case, name: &str, why: &str) -> Result<Value> {
     case.pod(name, STARTS, &format!("it to find no place: {why}"), |pod| {
         let told = condition(pod, "PodScheduled").filter(|condition| condition["status"] == "False");
         let message = told.and_then(|told| told["message"].as_str()).unwrap_or_default();

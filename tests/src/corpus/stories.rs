@@ -34,23 +34,23 @@ fn find(case: &Case) -> Option<&'static Story> {
     STORIES.iter().find(|story| case.row.file.ends_with(story.file))
 }
 
-pub fn before(case: &Case) -> Result<()> {
+pub(super) fn before(case: &Case) -> Result<()> {
     find(case).map_or(Ok(()), |story| (story.before)(case))
 }
 
-pub fn after(case: &Case) -> Result<()> {
+pub(super) fn after(case: &Case) -> Result<()> {
     find(case).map_or(Ok(()), |story| (story.after)(case))
 }
 
 /// Whether the words that many share do not tell this file's outcome.
 #[must_use]
-pub fn is_whole(case: &Case) -> bool {
+pub(super) fn is_whole(case: &Case) -> bool {
     find(case).is_some_and(|story| story.whole)
 }
 
 /// Stories of no file at all, which would never be told.
 #[must_use]
-pub fn untold(files: &[&str]) -> Vec<&'static str> {
+pub(crate) fn untold(files: &[&str]) -> Vec<&'static str> {
     let is_told = |story: &&Story| files.iter().any(|file| file.ends_with(story.file));
     STORIES.iter().filter(|story| !is_told(story)).map(|story| story.file).collect()
 }

@@ -197,7 +197,7 @@ metadata:
 type: kubernetes.io/service-account-token
 ";
 
-pub fn programs_in_pods_speak_with_the_api_as_who_they_are(bench: &Bench) -> Result<()> {
+pub(crate) fn programs_in_pods_speak_with_the_api_as_who_they_are(bench: &Bench) -> Result<()> {
     let one = bench.desktop(1);
     let found = one.exec("readlink -f \"$(command -v kubectl)\"")?.ok()?;
     one.apply(&PROGRAMS.replace("KUBECTL", found.trim()))?;

@@ -5,7 +5,7 @@ use gaggle_lab::bench::{Bench, Desktop, poll};
 use gaggle_lab::testing::kube::{SOON, node_of, pod_on};
 use serde_json::{Value, json};
 
-pub fn claims_are_bound_mounted_and_reclaimed(bench: &Bench) -> Result<()> {
+pub(crate) fn claims_are_bound_mounted_and_reclaimed(bench: &Bench) -> Result<()> {
     a_stateful_set_keeps_its_local_volume(bench)?;
     pods_meet_on_a_host_path_volume(bench)?;
     an_ephemeral_volume_goes_with_its_pod(bench.desktop(1))?;

@@ -10,7 +10,7 @@ fn up() -> Up {
     Up::default().arg("--voters=3")
 }
 
-pub fn again() -> Up {
+pub(crate) fn again() -> Up {
     Up::bare().arg("--voters=3")
 }
 
@@ -39,7 +39,7 @@ fn together(bench: &Bench, members: &[usize], voters: usize, deadline: Duration)
     })
 }
 
-pub fn five_with_three_voters(bench: &Bench) -> Result<ClusterStatus> {
+pub(crate) fn five_with_three_voters(bench: &Bench) -> Result<ClusterStatus> {
     bench.each(|desktop| desktop.start_daemon(&up()))?;
     let cluster = together(bench, &[1, 2, 3, 4, 5], 3, Duration::from_secs(90))?;
     // While the roster grows, more than half of the smaller one is needed as well: each is to know that this is over.

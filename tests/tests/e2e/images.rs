@@ -41,7 +41,7 @@ fn an_image_that_one_desktop_has_runs_on_all() {
 }
 
 /// Pushes an image that no node has. Its file `/noise` cannot be compressed.
-pub fn publish(node: &Desktop, name: &str, mebibytes: u32) -> Result<()> {
+pub(crate) fn publish(node: &Desktop, name: &str, mebibytes: u32) -> Result<()> {
     let steps = [
         format!(
             "run --name grow --network none busybox dd if=/dev/urandom of=/noise bs=1M count={mebibytes}"
@@ -340,7 +340,7 @@ fn full_an_image_that_nobody_has_is_said_so() {
     });
 }
 
-pub fn what_is_no_image_is_refused(bench: &Bench) -> Result<()> {
+pub(crate) fn what_is_no_image_is_refused(bench: &Bench) -> Result<()> {
     let desktop = bench.desktop(1);
     for file in ["/etc/passwd", "/no/such/file", "/etc"] {
         let said = desktop.gaggle(&format!("image load {file}"))?.refused()?;

@@ -30,11 +30,11 @@ fn shell(dir: &Path, script: &str, argument: &Path) -> Result<String> {
 }
 
 /// Packages the binary under test into `dir`.
-pub fn package(dir: &Path) -> Result<()> {
+pub(crate) fn package(dir: &Path) -> Result<()> {
     package_with(dir, "--no-image")
 }
 
-pub fn package_with(dir: &Path, options: &str) -> Result<()> {
+pub(crate) fn package_with(dir: &Path, options: &str) -> Result<()> {
     let built = std::env::current_exe()?.with_file_name("../gaggle");
     let binary = std::env::var_os("GAGGLE_BINARY").map_or(built, PathBuf::from);
     shell(dir, &format!(r#""$1/scripts/package" --binary "$2" --out . {options}"#), &binary).map(drop)

@@ -11,7 +11,7 @@ const WRITER: &str = "trap 'exit 0' TERM; while :; do echo x > $HOSTNAME; sleep 
 const CGROUPS: &str = "find /sys/fs/cgroup -maxdepth 2 -name 'gaggle_*'";
 
 /// A Job of this pod that fails with the pod's first own failure.
-pub fn job_of(pod: &Value) -> Value {
+pub(crate) fn job_of(pod: &Value) -> Value {
     let template = json!({"metadata": {"labels": pod["metadata"]["labels"]}, "spec": pod["spec"]});
     json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": pod["metadata"]["name"]},
         "spec": {"backoffLimit": 0, "template": template}})
@@ -44,7 +44,7 @@ fn begin_suspend(node: &Desktop) -> Result<()> {
 }
 
 #[track_caller]
-pub fn is_interrupted(pod: &Value) -> Result<()> {
+pub(crate) fn is_interrupted(pod: &Value) -> Result<()> {
     let status = &pod["status"];
     let is_disrupted = status["conditions"].to_string().contains("DisruptionTarget");
     ensure!(status["phase"] == "Failed" && status["reason"].is_string() && is_disrupted, "{status}");

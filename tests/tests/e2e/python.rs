@@ -11,12 +11,12 @@ const PREPARED_WITHIN: Duration = Duration::from_secs(240);
 /// All parts together; each of them waits for at most a minute.
 const DONE_WITHIN: Duration = Duration::from_secs(200);
 
-pub fn clients() -> PathBuf {
+pub(crate) fn clients() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients")
 }
 
 /// A Python that has the client, made once beside the binaries; an error where none can be made.
-pub fn python() -> Result<PathBuf> {
+pub(crate) fn python() -> Result<PathBuf> {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
     let target = std::env::var_os("CARGO_TARGET_DIR");
     let target = target.map_or_else(|| own.parent().unwrap_or(own).join("target"), PathBuf::from);

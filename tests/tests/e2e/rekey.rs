@@ -80,7 +80,7 @@ says 'no rekey was begun'
 "#;
 
 /// Returns the new passphrase, and all that the command printed.
-pub fn rekey(node: &Desktop) -> Result<(String, String)> {
+pub(crate) fn rekey(node: &Desktop) -> Result<(String, String)> {
     let said = node.gaggle("rekey --yes")?.ok()?;
     // `KUBECONFIG` names it, so commands would take it for another cluster's.
     _ = std::fs::remove_file(node.kubeconfig_file());
@@ -89,7 +89,7 @@ pub fn rekey(node: &Desktop) -> Result<(String, String)> {
 }
 
 /// The daemon of a node that missed a rekey ends, with advice.
-pub fn wait_until_locked_out(bench: &Bench, node: &Desktop) -> Result<()> {
+pub(crate) fn wait_until_locked_out(bench: &Bench, node: &Desktop) -> Result<()> {
     node.daemon().wait_end(SOON)?;
     wait_for_line(bench, node, "without this node, so it serves nobody")
 }

@@ -23,7 +23,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 const SOON: Duration = Duration::from_secs(60);
 const OURS: &str = "of=rust";
 
-pub fn the_rust_client_lists_watches_informs_applies_and_streams(bench: &Bench) -> Result<()> {
+pub(crate) fn the_rust_client_lists_watches_informs_applies_and_streams(bench: &Bench) -> Result<()> {
     inside(bench, bench.desktop(2), program)
 }
 

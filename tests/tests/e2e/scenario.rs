@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use gaggle_lab::bench::{Bench, on_bench};
 use std::time::Instant;
 
-pub type Scenario = (&'static str, fn(&Bench) -> Result<()>);
+pub(crate) type Scenario = (&'static str, fn(&Bench) -> Result<()>);
 
 /// Pairs each function with its name.
 macro_rules! scenarios {
@@ -13,7 +13,7 @@ macro_rules! scenarios {
 pub(crate) use scenarios;
 
 /// Runs the scenarios in order on one new cluster, up to the first failure.
-pub fn share(nodes: usize, scenarios: &[Scenario]) {
+pub(crate) fn share(nodes: usize, scenarios: &[Scenario]) {
     on_bench(nodes, |bench| {
         bench.up()?;
         scenarios.iter().try_for_each(|&scenario| run(bench, scenario))
@@ -21,7 +21,7 @@ pub fn share(nodes: usize, scenarios: &[Scenario]) {
 }
 
 /// Runs a scenario, then deletes the workloads that it left in the default namespace.
-pub fn run(bench: &Bench, (name, scenario): Scenario) -> Result<()> {
+pub(crate) fn run(bench: &Bench, (name, scenario): Scenario) -> Result<()> {
     let started = Instant::now();
     scenario(bench).with_context(|| format!("scenario {name}"))?;
     bench

@@ -9,7 +9,7 @@ use std::time::Duration;
 const ERASED_WITHIN: Duration = Duration::from_secs(150);
 
 /// The files of the node's daemon and of its containers that hold a marker, plain or in base64.
-pub fn files_with(node: &Desktop, markers: &[&str]) -> Result<String> {
+pub(crate) fn files_with(node: &Desktop, markers: &[&str]) -> Result<String> {
     let (data, containers) = (node.data_dir(), node.dir().join("docker/containers"));
     let patterns: String = markers.iter().map(|it| format!(" -e {it} -e $(printf {it} | base64)")).collect();
     // The mounts of shared volumes are no part of the disk.
@@ -18,7 +18,7 @@ pub fn files_with(node: &Desktop, markers: &[&str]) -> Result<String> {
 }
 
 #[track_caller]
-pub fn await_erasure(bench: &Bench, markers: &[&str]) -> Result<()> {
+pub(crate) fn await_erasure(bench: &Bench, markers: &[&str]) -> Result<()> {
     bench.wait_until(ERASED_WITHIN, &format!("{markers:?} to leave all disks"), || {
         for node in bench.desktops() {
             let files = files_with(node, markers)?;
@@ -29,7 +29,7 @@ pub fn await_erasure(bench: &Bench, markers: &[&str]) -> Result<()> {
 }
 
 #[track_caller]
-pub fn await_in(bench: &Bench, node: &Desktop, marker: &str, places: &[&str]) -> Result<()> {
+pub(crate) fn await_in(bench: &Bench, node: &Desktop, marker: &str, places: &[&str]) -> Result<()> {
     bench.wait_until(SOON, &format!("{marker} to be in {places:?}"), || {
         let files = files_with(node, &[marker])?;
         ensure!(places.iter().all(|place| files.contains(place)), "{files}");
@@ -38,7 +38,7 @@ pub fn await_in(bench: &Bench, node: &Desktop, marker: &str, places: &[&str]) ->
 }
 
 /// What the node printed when it created its cluster.
-pub fn printed_passphrase(node: &Desktop) -> Option<String> {
+pub(crate) fn printed_passphrase(node: &Desktop) -> Option<String> {
     let log = node.daemon_log();
     Some(log.split_once("type this passphrase:")?.1.split_whitespace().next()?.to_owned())
 }

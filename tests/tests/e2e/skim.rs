@@ -15,18 +15,18 @@ const SKIMMED_WITHIN: Duration = Duration::from_secs(300);
 /// The workflow's tasks besides those for the files.
 const OTHER_TASKS: usize = 3;
 
-pub fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
     own.parent().unwrap_or(own).to_path_buf()
 }
 
-pub fn scratch() -> PathBuf {
+pub(crate) fn scratch() -> PathBuf {
     // Beside the binaries, where examples/skim/run keeps it too.
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from);
     target.join("skim")
 }
 
-pub fn real_data() -> PathBuf {
+pub(crate) fn real_data() -> PathBuf {
     let data = std::env::var_os("GAGGLE_DATA").map_or_else(|| root().join("../shared/data"), PathBuf::from);
     let data = data.join("root");
     assert!(data.is_dir(), "{} not found: set GAGGLE_DATA", data.display());
@@ -39,11 +39,11 @@ fn python(script: &str, arguments: &[&Path]) -> Command {
     command
 }
 
-pub fn finish(command: Command, deadline: Duration) -> Result<String> {
+pub(crate) fn finish(command: Command, deadline: Duration) -> Result<String> {
     Running::start(command)?.wait(deadline)?.context("it took too long")?.ok()
 }
 
-pub fn prepare() -> Result<()> {
+pub(crate) fn prepare() -> Result<()> {
     let mut command = Command::new(root().join("examples/skim/prepare"));
     command.arg(scratch());
     finish(command, PREPARED_WITHIN).context("preparing Python and its image")?;
@@ -73,7 +73,7 @@ fn submit(bench: &Bench, data: &Path, work: &Path) -> Result<Running> {
 }
 
 /// The results must be those of one process that reads all files itself.
-pub fn same_as_direct(data: &Path, work: &Path) -> Result<String> {
+pub(crate) fn same_as_direct(data: &Path, work: &Path) -> Result<String> {
     let direct = work.join("direct");
     let mut command =
         python("skim.py", &[Path::new("direct"), Path::new("--files"), &work.join("files.txt")]);
@@ -88,7 +88,7 @@ pub fn same_as_direct(data: &Path, work: &Path) -> Result<String> {
     Ok(std::fs::read_to_string(direct.join("counts.tsv"))?)
 }
 
-pub fn generate(bench: &Bench, files: usize) -> Result<(PathBuf, PathBuf)> {
+pub(crate) fn generate(bench: &Bench, files: usize) -> Result<(PathBuf, PathBuf)> {
     prepare()?;
     let (data, work) = (bench.layout().dir.join("muons"), bench.layout().dir.join("work"));
     std::fs::create_dir_all(&work)?;
@@ -99,7 +99,7 @@ pub fn generate(bench: &Bench, files: usize) -> Result<(PathBuf, PathBuf)> {
 }
 
 /// Skims a few files, and compares the result with a direct run.
-pub fn small_run(bench: &Bench) -> Result<()> {
+pub(crate) fn small_run(bench: &Bench) -> Result<()> {
     let (data, work) = generate(bench, 4)?;
     bench.up()?;
     submit(bench, &data, &work)?.wait(SKIMMED_WITHIN)?.context("the skim took too long")?.ok()?;

@@ -112,7 +112,7 @@ fn listener(name: &str, node: &str, tty: bool) -> String {
     pod.to_string()
 }
 
-pub fn people_attach_to_what_runs(bench: &Bench) -> Result<()> {
+pub(crate) fn people_attach_to_what_runs(bench: &Bench) -> Result<()> {
     let one = bench.desktop(1);
     one.apply(&listener("plain", "d2", false))?;
     one.apply(&listener("terminal", "d2", true))?;

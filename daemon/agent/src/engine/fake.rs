@@ -9,52 +9,52 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::broadcast;
 
 #[derive(Default)]
-pub struct State {
+pub(crate) struct State {
     pub containers: BTreeMap<String, Found>,
     pub names: BTreeMap<String, String>,
     pub images: BTreeMap<String, Image>,
     /// The images in registries.
-    pub registry: Vec<String>,
+    pub(crate) registry: Vec<String>,
     /// How long registries take to answer.
-    pub registry_delay: Duration,
+    pub(crate) registry_delay: Duration,
     /// The passwords of private images.
-    pub passwords: BTreeMap<String, String>,
+    pub(crate) passwords: BTreeMap<String, String>,
     /// Each image's `USER`.
     pub users: BTreeMap<String, String>,
     /// What every container inherits from its image.
-    pub image_labels: BTreeMap<String, String>,
+    pub(crate) image_labels: BTreeMap<String, String>,
     /// Mount sources, by container and target.
     pub mounts: BTreeMap<(String, String), PathBuf>,
     /// Commands that are still running, and those that fail.
-    pub lasting: Vec<String>,
+    pub(crate) lasting: Vec<String>,
     pub failing: Vec<String>,
-    pub emulated: std::collections::BTreeSet<String>,
+    pub(crate) emulated: std::collections::BTreeSet<String>,
     /// Images that the registry has only for other platforms.
-    pub without_variant: Vec<String>,
+    pub(crate) without_variant: Vec<String>,
     /// Images whose pull never finishes.
     pub stuck: Vec<String>,
     /// Every call that changes something.
-    pub calls: Vec<String>,
+    pub(crate) calls: Vec<String>,
     pub away: bool,
     /// Accepts connections but never responds.
     pub silent: bool,
     /// Each container's usage: nanocores and bytes.
     pub takes: BTreeMap<String, (u64, u64)>,
     /// The cap on the memory of all containers.
-    pub memory_cap: Option<u64>,
-    pub unenforced_memory_cap: Option<u64>,
+    pub(crate) memory_cap: Option<u64>,
+    pub(crate) unenforced_memory_cap: Option<u64>,
     /// Containers that neither stop nor can be removed for now.
-    pub lingering: Vec<String>,
+    pub(crate) lingering: Vec<String>,
     pub frozen: std::collections::BTreeSet<String>,
     /// Starts fail for containers whose name contains this.
-    pub start_fails: Option<String>,
+    pub(crate) start_fails: Option<String>,
     /// The engine disconnects after starting a container whose name contains this, before it replies.
-    pub goes_at_start: Option<String>,
+    pub(crate) goes_at_start: Option<String>,
     next: u32,
 }
 
 #[derive(Clone)]
-pub struct FakeEngine {
+pub(crate) struct FakeEngine {
     state: Arc<Mutex<State>>,
     born: tokio::time::Instant,
     events: broadcast::Sender<Result<EngineEvent, EngineError>>,
@@ -80,7 +80,7 @@ impl Default for FakeEngine {
 }
 
 impl FakeEngine {
-    pub fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap()
     }
 
@@ -96,33 +96,33 @@ impl FakeEngine {
     }
 
     /// Adds an image for all namespaces.
-    pub fn add_image(&self, name: &str) {
+    pub(crate) fn add_image(&self, name: &str) {
         self.add_build(&if names::is_internal(name) { name.to_owned() } else { names::for_all(name) }, name);
     }
 
     /// An id that ends in `arm64` is an image of that architecture.
-    pub fn add_build(&self, name: &str, id: &str) {
+    pub(crate) fn add_build(&self, name: &str, id: &str) {
         let image = Image { id: format!("sha256:{id}"), names: vec![name.into()], digests: vec![], bytes: 1 };
         self.state().images.insert(name.into(), image);
         let _ = self.events.send(Ok(EngineEvent::ImagesChanged));
     }
 
-    pub fn take_away(&self) {
+    pub(crate) fn take_away(&self) {
         self.state().away = true;
         let _ = self.events.send(Err(gone()));
     }
 
     /// Sets a container's resource usage.
-    pub fn takes(&self, id: &str, nanocores: u64, memory_bytes: u64) {
+    pub(crate) fn takes(&self, id: &str, nanocores: u64, memory_bytes: u64) {
         self.state().takes.insert(id.to_owned(), (nanocores, memory_bytes));
     }
 
-    pub fn bring_back(&self) {
+    pub(crate) fn bring_back(&self) {
         self.state().away = false;
     }
 
     /// Ends a running container.
-    pub fn exit(&self, id: &str, code: i32) {
+    pub(crate) fn exit(&self, id: &str, code: i32) {
         let event = {
             let mut state = self.state();
             let Some(found) = state.containers.get_mut(id) else { return };
@@ -142,12 +142,12 @@ impl FakeEngine {
     }
 
     /// Emits an OOM event for a container, before or after its exit.
-    pub fn out_of_memory(&self, id: &str) {
+    pub(crate) fn out_of_memory(&self, id: &str) {
         let _ = self.events.send(Ok(EngineEvent::OutOfMemory { id: id.into() }));
     }
 
     /// The ids of the containers of a role, running or not.
-    pub fn ids(&self, pod: &str, container: &str) -> Vec<String> {
+    pub(crate) fn ids(&self, pod: &str, container: &str) -> Vec<String> {
         let state = self.state();
         let label =
             |found: &Found, name: &str, value: &str| found.labels.get(name).is_some_and(|l| l == value);

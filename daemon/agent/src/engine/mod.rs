@@ -4,14 +4,15 @@
 
 mod docker;
 #[cfg(test)]
-pub mod fake;
+pub(crate) mod fake;
 mod options;
 mod pause;
 
 pub(crate) use docker::{CapHits, ContainerMemory, has_image_source};
 pub use docker::{Docker, PodCgroup};
 pub use options::Options;
-pub use pause::{PAUSE_IMAGE, pause_image};
+pub use pause::PAUSE_IMAGE;
+pub(crate) use pause::pause_image;
 
 use futures::stream::BoxStream;
 use gaggle_base::pods::{ByteStream, Process, Stdio};
@@ -25,7 +26,7 @@ use tokio::net::TcpStream;
 
 /// The label of a container with [`Network::Own`] that gets no network from the engine: its caller gives it this
 /// address, and the files in `/etc` that go with it.
-pub const ROUTED_ADDRESS: &str = "gaggle.dev/pod-ip";
+pub(crate) const ROUTED_ADDRESS: &str = "gaggle.dev/pod-ip";
 
 /// Among the labels of [`EngineEvent::Died`] if the container was stopped or killed through the engine.
 pub(crate) const WAS_STOPPED: &str = "gaggle.dev/was-stopped";
@@ -47,7 +48,7 @@ pub enum EngineError {
 }
 
 impl EngineError {
-    pub fn is_unreachable(&self) -> bool {
+    pub(crate) fn is_unreachable(&self) -> bool {
         matches!(self, Self::Unreachable { .. })
     }
 }
@@ -110,7 +111,7 @@ pub enum Processes {
 /// Cumulative CPU time and current memory usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    pub cpu_nanos: u64,
+    pub(crate) cpu_nanos: u64,
     /// Excludes inactive file pages.
     pub memory_bytes: u64,
 }
@@ -164,7 +165,7 @@ pub struct ImageDetails {
     pub bytes: u64,
     pub created: Option<Timestamp>,
     /// When it was last tagged on this engine.
-    pub tagged: Option<Timestamp>,
+    pub(crate) tagged: Option<Timestamp>,
     /// The digests of its uncompressed layers, the lowest first.
     pub layers: Vec<String>,
     /// A hash of its layers and settings. Unlike the id, it is the same in both of Docker's image stores, and ignores
@@ -242,8 +243,8 @@ impl Mount {
 pub struct PublishedPort {
     /// With the protocol: `80/tcp`.
     pub container: String,
-    pub host_ip: String,
-    pub host_port: u16,
+    pub(crate) host_ip: String,
+    pub(crate) host_port: u16,
 }
 
 /// The parameters for creating a container.
@@ -304,10 +305,10 @@ impl fmt::Debug for ContainerSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogQuery {
     pub follow: bool,
-    pub timestamps: bool,
-    pub tail_lines: Option<u64>,
+    pub(crate) timestamps: bool,
+    pub(crate) tail_lines: Option<u64>,
     /// Seconds since 1970.
-    pub since_s: Option<i64>,
+    pub(crate) since_s: Option<i64>,
 }
 
 /// How a command that was run inside a container ended.
@@ -333,7 +334,7 @@ pub struct Attachment {
     pub stdio: Stdio,
     pub end: EndOfInput,
     /// Earlier output is replayed first.
-    pub replays: bool,
+    pub(crate) replays: bool,
 }
 
 /// How far a pull has come.
@@ -342,8 +343,8 @@ pub struct PullProgress {
     /// The layer concerned; empty for the whole image.
     pub layer: String,
     pub status: String,
-    pub current_bytes: Option<u64>,
-    pub total_bytes: Option<u64>,
+    pub(crate) current_bytes: Option<u64>,
+    pub(crate) total_bytes: Option<u64>,
 }
 
 /// A container engine.

@@ -7,23 +7,23 @@ pub struct Options {
     /// How many NVIDIA GPUs it gets for itself.
     pub gpus: usize,
     /// It must not be created without the engine's default profile.
-    pub needs_seccomp: bool,
-    pub needs_apparmor: bool,
-    pub apparmor_unconfined: bool,
+    pub(crate) needs_seccomp: bool,
+    pub(crate) needs_apparmor: bool,
+    pub(crate) apparmor_unconfined: bool,
     /// The user does not get the groups that the image's `/etc/group` gives it.
-    pub strict_groups: bool,
+    pub(crate) strict_groups: bool,
     /// The group that owns its memory volumes.
-    pub memory_group: Option<i64>,
+    pub(crate) memory_group: Option<i64>,
     /// The size of `/dev/shm`, for the container that holds the IPC namespace.
-    pub shm_bytes: Option<i64>,
+    pub(crate) shm_bytes: Option<i64>,
     /// By the target of a read-only bind mount: whether the mounts below it are read-only too.
-    pub recursive_read_only: Vec<(String, bool)>,
+    pub(crate) recursive_read_only: Vec<(String, bool)>,
     /// Arguments to prepend to its command, even if that is the image's.
-    pub command_prefix: Vec<String>,
+    pub(crate) command_prefix: Vec<String>,
     /// The targets of bind mounts that are better copied into the container.
     pub copies: Vec<String>,
     /// Its log is an output, and must keep every byte.
-    pub exact_log: bool,
+    pub(crate) exact_log: bool,
     /// The id of an ended container, whose files it begins with.
     pub continues: Option<String>,
 }

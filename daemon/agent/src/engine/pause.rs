@@ -17,7 +17,7 @@ pub const PAUSE_IMAGE: &str = "gaggle.dev/pause:1";
 const X86_64_PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/pause"));
 
 /// A layer for `docker import` with `/pause` in it, for a machine as `uname -m` spells it.
-pub fn pause_image(arch: &str) -> Result<Vec<u8>, EngineError> {
+pub(crate) fn pause_image(arch: &str) -> Result<Vec<u8>, EngineError> {
     let program = match arch {
         "x86_64" | "amd64" if cfg!(target_arch = "x86_64") => X86_64_PROGRAM,
         "aarch64" | "arm64" => &aarch64::program(),

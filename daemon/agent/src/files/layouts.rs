@@ -15,14 +15,14 @@ use std::{fs, io};
 const PRUNE_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
-pub enum LayoutError {
+pub(crate) enum LayoutError {
     #[error("the pod's volumes have changed, or another pod had its UID")]
     Changed,
     #[error("it cannot record the pod in its data directory ({0})")]
     Unrecorded(io::ErrorKind),
 }
 
-pub struct Layouts {
+pub(crate) struct Layouts {
     /// For each UID, a symlink whose target is the digest. Unlike a file, that appears whole or not at all.
     records: PathBuf,
     pods: PathBuf,
@@ -30,12 +30,12 @@ pub struct Layouts {
 }
 
 impl Layouts {
-    pub fn new(agent_dir: &Path) -> Self {
+    pub(crate) fn new(agent_dir: &Path) -> Self {
         Self { records: agent_dir.join("layouts"), pods: agent_dir.join("pods"), pruned_at: Instant::now() }
     }
 
     /// Records a pod's layout, or compares it with the record. Its names must have been checked.
-    pub fn pin(&self, id: &PodId, pod: &Pod) -> Result<(), LayoutError> {
+    pub(crate) fn pin(&self, id: &PodId, pod: &Pod) -> Result<(), LayoutError> {
         let writable =
             pod_volumes(pod).filter(|volume| volume.empty_dir.is_some()).map(|volume| &volume.name);
         let names: Vec<_> =
@@ -53,7 +53,7 @@ impl Layouts {
     }
 
     /// Periodically removes the records of pods that are not in use and have no directory.
-    pub fn prune(&mut self, is_in_use: impl Fn(&str) -> bool) {
+    pub(crate) fn prune(&mut self, is_in_use: impl Fn(&str) -> bool) {
         if self.pruned_at.elapsed() < PRUNE_EVERY {
             return;
         }

@@ -20,7 +20,7 @@ fn target(mount: &Mount) -> &Path {
 }
 
 /// `volumes` are the directories of the volumes of files, in which only the agent writes. Targets must be without `..`.
-pub fn create(mounts: &[Mount], volumes: &[PathBuf]) -> io::Result<()> {
+pub(crate) fn create(mounts: &[Mount], volumes: &[PathBuf]) -> io::Result<()> {
     let volumes = volumes.iter().map(fs::canonicalize).collect::<io::Result<Vec<_>>>()?;
     for inner in mounts {
         let around =

@@ -36,7 +36,7 @@ fn contents(sandbox: &ContainerSpec) -> [String; 3] {
     ]
 }
 
-pub fn write(pod_dir: &Path, sandbox: &ContainerSpec) -> Result<(), FileError> {
+pub(crate) fn write(pod_dir: &Path, sandbox: &ContainerSpec) -> Result<(), FileError> {
     let dir = pod_dir.join(ETC);
     private_dir(&dir)?;
     for (name, content) in NAMES.into_iter().zip(contents(sandbox)) {
@@ -48,13 +48,13 @@ pub fn write(pod_dir: &Path, sandbox: &ContainerSpec) -> Result<(), FileError> {
 }
 
 /// For a sandbox that gets these files from Docker.
-pub fn remove(pod_dir: &Path) -> Result<(), FileError> {
+pub(crate) fn remove(pod_dir: &Path) -> Result<(), FileError> {
     let dir = pod_dir.join(ETC);
     if dir.exists() { super::remove(&dir) } else { Ok(()) }
 }
 
 /// Adds the files that were written, unless the container mounts its own.
-pub fn mount(pod_dir: &Path, container: &mut ContainerSpec) {
+pub(crate) fn mount(pod_dir: &Path, container: &mut ContainerSpec) {
     for name in NAMES {
         let source = pod_dir.join(ETC).join(name);
         let target = format!("/{ETC}/{name}");
@@ -67,23 +67,23 @@ pub fn mount(pod_dir: &Path, container: &mut ContainerSpec) {
 }
 
 /// Whether containers can run a gate that is below this directory.
-pub fn can_run_gate(agent_dir: &Path) -> bool {
+pub(crate) fn can_run_gate(agent_dir: &Path) -> bool {
     !GATE.is_empty() && !statvfs(agent_dir).is_ok_and(|found| found.flags().contains(FsFlags::ST_NOEXEC))
 }
 
-pub fn gate(pod_dir: &Path) -> PathBuf {
+pub(crate) fn gate(pod_dir: &Path) -> PathBuf {
     pod_dir.join("gate")
 }
 
 /// Writes a pod's gate, closed.
-pub fn install_gate(pod_dir: &Path) -> Result<(), FileError> {
+pub(crate) fn install_gate(pod_dir: &Path) -> Result<(), FileError> {
     let path = gate(pod_dir);
     fs::write(&path, GATE).map_err(at("cannot write", &path))?;
     mode(&path, 0o755)?;
     mode(&pod_dir.join(ETC).join(HOSTS), READABLE | STICKY)
 }
 
-pub fn open_gate(pod_dir: &Path) -> Result<(), FileError> {
+pub(crate) fn open_gate(pod_dir: &Path) -> Result<(), FileError> {
     mode(&pod_dir.join(ETC).join(HOSTS), READABLE)
 }
 

@@ -13,10 +13,10 @@ use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::{Path, PathBuf};
 
 /// Where a pod's pins are below its directory.
-pub const DIR: &str = "sub-paths";
+pub(crate) const DIR: &str = "sub-paths";
 
 /// A bind mount that is detached on drop. A container that has started keeps its own.
-pub struct Pin(PathBuf);
+pub(crate) struct Pin(PathBuf);
 
 impl Drop for Pin {
     fn drop(&mut self) {
@@ -42,7 +42,7 @@ fn record(place: &Path) -> PathBuf {
 }
 
 /// Mounts `source` at `place`, provided that its path has no link.
-pub fn pin(source: &Path, place: &Path) -> io::Result<Pin> {
+pub(crate) fn pin(source: &Path, place: &Path) -> io::Result<Pin> {
     let file = File::from(open(source, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?);
     let opened = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
     if fs::read_link(&opened)? != source {
@@ -65,7 +65,7 @@ pub fn pin(source: &Path, place: &Path) -> io::Result<Pin> {
 }
 
 /// Pins again, for reading a stopped container's files. `None` if `source` is no pin, or its original is gone.
-pub fn again(agent_dir: &Path, source: &Path) -> Option<Pin> {
+pub(crate) fn again(agent_dir: &Path, source: &Path) -> Option<Pin> {
     let in_pods = source.strip_prefix(agent_dir.join("pods")).ok()?;
     (in_pods.iter().count() == 3 && in_pods.iter().nth(1)? == DIR).then_some(())?;
     pin(&fs::read_link(record(source)).ok()?, source).ok()

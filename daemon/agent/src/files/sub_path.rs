@@ -14,7 +14,7 @@ use std::path::{Component, Path, PathBuf};
 
 /// Resolves `path` below the volume at `root`, creating missing directories with the volume's mode. `path` is relative and has no
 /// `..`.
-pub fn find(root: &Path, path: &Path) -> io::Result<PathBuf> {
+pub(crate) fn find(root: &Path, path: &Path) -> io::Result<PathBuf> {
     let root = fs::canonicalize(root)?;
     let (there, missing) = resolve(&root, path)?;
     let inside = there
@@ -47,7 +47,7 @@ pub fn find(root: &Path, path: &Path) -> io::Result<PathBuf> {
 }
 
 /// As [`find`], but it creates nothing.
-pub fn find_existing(root: &Path, path: &Path) -> io::Result<PathBuf> {
+pub(crate) fn find_existing(root: &Path, path: &Path) -> io::Result<PathBuf> {
     let root = fs::canonicalize(root)?;
     let there = fs::canonicalize(root.join(path))?;
     if !there.starts_with(&root) {

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 const READ_FLAGS: i32 = O_NOFOLLOW | O_NONBLOCK;
 
 /// A file's content is limited to the size that it had when it was opened.
-pub enum Entry {
+pub(crate) enum Entry {
     Directory { mode: u32 },
     File { mode: u32, content: Take<File> },
     Link(PathBuf),
@@ -33,7 +33,7 @@ impl Entry {
 /// Visits `root` and all below it, parents first, with the paths that they would have if `root` were at `place`.
 ///
 /// Devices, pipes, sockets and set-id bits are left out.
-pub fn walk(
+pub(crate) fn walk(
     root: &Path,
     place: &Path,
     mut visit: impl FnMut(&Path, Entry) -> io::Result<()>,
@@ -65,7 +65,13 @@ pub fn walk(
 
 /// Copies `from` to `below` in the directory `volume`. Directories are merged, and each file is replaced in one step,
 /// by way of the name `temporary`.
-pub fn copy(from: &Path, volume: &Path, below: &Path, temporary: &str, owner: Option<u32>) -> io::Result<()> {
+pub(crate) fn copy(
+    from: &Path,
+    volume: &Path,
+    below: &Path,
+    temporary: &str,
+    owner: Option<u32>,
+) -> io::Result<()> {
     let volume = Dir::open_ambient_dir(volume, ambient_authority())?;
     let settle = |file: &File, mode: u32| {
         // An NFS server, or a daemon that is not root, may refuse. The modes usually admit every user.

@@ -37,7 +37,7 @@ const UNUSABLE_FOR: Duration = Duration::from_secs(600);
 /// Further images are listed once others have expired.
 const MAX_UNUSABLE: usize = 64;
 
-pub struct Builds {
+pub(crate) struct Builds {
     pub(super) node: String,
     file: PathBuf,
     pub(super) view: View,
@@ -57,7 +57,7 @@ pub struct Builds {
 }
 
 /// Marks a tag as being replaced by the agent, until dropped.
-pub struct Transfer<'a>(&'a Builds, &'a str);
+pub(crate) struct Transfer<'a>(&'a Builds, &'a str);
 
 impl Drop for Transfer<'_> {
     fn drop(&mut self) {
@@ -72,7 +72,7 @@ impl Drop for Transfer<'_> {
 
 impl Builds {
     /// `settings` has the fields that the file does not keep.
-    pub fn open(
+    pub(crate) fn open(
         node: String,
         agent_dir: &Path,
         settings: Catalog,
@@ -110,32 +110,32 @@ impl Builds {
         }
     }
 
-    pub fn catalog(&self) -> Arc<Catalog> {
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
         self.catalog.borrow().clone()
     }
 
     /// See [`Catalog::follows_source`].
-    pub fn follows_source(&self, tag: &str) -> bool {
+    pub(crate) fn follows_source(&self, tag: &str) -> bool {
         self.view.read(|store| self.catalog().follows_source(store, tag))
     }
 
     /// See [`Catalog::missing`].
-    pub fn missing(&self, tag: &str, id: Option<&str>) -> Option<Published> {
+    pub(crate) fn missing(&self, tag: &str, id: Option<&str>) -> Option<Published> {
         self.view.read(|store| self.catalog().missing(store, tag, id))
     }
 
     /// See [`source`].
-    pub fn source(&self, tag: &str) -> String {
+    pub(crate) fn source(&self, tag: &str) -> String {
         self.view.read(|store| source(store, tag, &self.catalog().architecture))
     }
 
     /// See [`Catalog::find_current`].
-    pub fn find_current(&self, tag: &str) -> Option<String> {
+    pub(crate) fn find_current(&self, tag: &str) -> Option<String> {
         self.view.read(|store| self.catalog().find_current(store, tag).map(str::to_owned))
     }
 
     /// Whether the image `id` under `tag` is the current build, and a node knows that build by this registry digest.
-    pub fn has_digest(&self, tag: &str, id: &str, digest: &str) -> bool {
+    pub(crate) fn has_digest(&self, tag: &str, id: &str, digest: &str) -> bool {
         let catalog = self.catalog();
         let Some(own) = catalog.build(tag, id) else { return false };
         self.view.read(|store| {
@@ -146,12 +146,12 @@ impl Builds {
     }
 
     /// Whether the cluster has builds of a tag, but none that this node can run.
-    pub fn is_only_for_others(&self, tag: &str) -> bool {
+    pub(crate) fn is_only_for_others(&self, tag: &str) -> bool {
         self.view.read(|store| images::is_only_for_others(store, tag, &self.catalog().architecture))
     }
 
     /// Reports to the scheduler that this node has found no build of an image for its architecture.
-    pub async fn report_unusable(&self, engine: &dyn Engine, name: &str) {
+    pub(crate) async fn report_unusable(&self, engine: &dyn Engine, name: &str) {
         {
             let mut unusable = self.unusable();
             if unusable.len() < MAX_UNUSABLE || unusable.contains_key(name) {
@@ -204,11 +204,11 @@ impl Builds {
         result
     }
 
-    pub fn request_sync(&self) {
+    pub(crate) fn request_sync(&self) {
         self.stale.notify_one();
     }
 
-    pub fn transfer<'a>(&'a self, tag: &'a str) -> Transfer<'a> {
+    pub(crate) fn transfer<'a>(&'a self, tag: &'a str) -> Transfer<'a> {
         self.transfers().push(tag.to_owned());
         Transfer(self, tag)
     }
@@ -217,12 +217,12 @@ impl Builds {
         self.transfers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn fetches(&self) -> MutexGuard<'_, Fetches> {
+    pub(crate) fn fetches(&self) -> MutexGuard<'_, Fetches> {
         self.fetches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Syncs on request, and publishes while the local replica is `current`.
-    pub async fn run(
+    pub(crate) async fn run(
         self: Arc<Self>,
         engine: watch::Receiver<Option<Arc<dyn Engine>>>,
         mut current: watch::Receiver<bool>,
@@ -256,7 +256,7 @@ impl Builds {
     }
 
     /// Records the changes that users made with Docker, and returns the engine's images.
-    pub async fn sync(&self, engine: &dyn Engine) -> Result<Vec<Image>, EngineError> {
+    pub(crate) async fn sync(&self, engine: &dyn Engine) -> Result<Vec<Image>, EngineError> {
         let mut arrival = self.updating.lock().await;
         let mut catalog = Catalog::clone(&self.catalog());
         if *arrival != Arrival::Changed {
@@ -307,7 +307,7 @@ impl Builds {
     }
 
     /// Records a change that the agent made, and returns the image's id.
-    pub async fn record(
+    pub(crate) async fn record(
         &self,
         engine: &dyn Engine,
         name: &str,
@@ -326,7 +326,7 @@ impl Builds {
     }
 
     /// Gives an image a tag of the cluster.
-    pub async fn add_tag(
+    pub(crate) async fn add_tag(
         &self,
         engine: &dyn Engine,
         image: &str,

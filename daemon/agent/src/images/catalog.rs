@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const MAX_EARLIER: usize = 256;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Catalog {
+pub(crate) struct Catalog {
     /// The node's; empty until the engine's images have been listed for the first time.
     pub architecture: String,
     pub tags: BTreeMap<String, Entry>,
@@ -29,17 +29,17 @@ pub struct Catalog {
     pub confinement: Confinement,
     /// The other architectures that the node can run.
     #[serde(skip)]
-    pub emulated: BTreeSet<String>,
+    pub(crate) emulated: BTreeSet<String>,
     /// Whether another Docker engine takes the place of registries, as in a lab.
     #[serde(skip)]
-    pub has_source: bool,
+    pub(crate) has_source: bool,
     /// See [`crate::AgentConfig::is_personal`].
     #[serde(skip)]
     pub is_personal: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// The image id on this node.
     pub id: String,
     pub build: Build,
@@ -59,7 +59,7 @@ pub struct Entry {
 
 /// A build that a tag no longer names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Earlier {
+pub(crate) struct Earlier {
     tag: String,
     content: String,
     /// [`Build::id`].
@@ -68,7 +68,7 @@ pub struct Earlier {
 
 /// How a tag came to name an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Arrival {
+pub(crate) enum Arrival {
     /// It did before the node first started.
     Found,
     /// A user changed it with Docker while the daemon was not running.
@@ -88,7 +88,7 @@ pub enum Arrival {
 }
 
 /// Whether a name can change its image. Images that each node makes for itself are left out.
-pub fn is_tracked(name: &str) -> bool {
+pub(crate) fn is_tracked(name: &str) -> bool {
     ![PAUSE_IMAGE, BASE_IMAGE, INSTALLERS_IMAGE].contains(&name)
         && !name.contains("sha256:")
         && !name.contains(":sha256-")
@@ -96,13 +96,13 @@ pub fn is_tracked(name: &str) -> bool {
 
 impl Catalog {
     /// The build of a tag, unless the tag has moved since it was recorded.
-    pub fn build(&self, tag: &str, id: &str) -> Option<&Build> {
+    pub(crate) fn build(&self, tag: &str, id: &str) -> Option<&Build> {
         self.tags.get(tag).filter(|entry| entry.id == id).map(|entry| &entry.build)
     }
 
     /// Whether the agent made `tag` for the image `id`. The cluster neither uses nor moves any other tag, unless the
     /// engine has no other users, as in a lab.
-    pub fn is_shared(&self, tag: &str, id: &str) -> bool {
+    pub(crate) fn is_shared(&self, tag: &str, id: &str) -> bool {
         if self.is_personal {
             // Those are the tags of a node that shares the engine.
             return names::origin(tag) == tag;
@@ -116,13 +116,13 @@ impl Catalog {
     }
 
     /// The cluster's tags, with their builds.
-    pub fn shared(&self) -> impl Iterator<Item = (&str, &Build)> {
+    pub(crate) fn shared(&self) -> impl Iterator<Item = (&str, &Build)> {
         let shared = self.tags.iter().filter(|(tag, entry)| self.is_shared(tag, &entry.id));
         shared.map(|(tag, entry)| (tag.as_str(), &entry.build))
     }
 
     /// As [`names::resolve`], but it also knows the tags that this node has yet to publish.
-    pub fn resolve(&self, store: &Store, namespace: &str, image: &str) -> Option<String> {
+    pub(crate) fn resolve(&self, store: &Store, namespace: &str, image: &str) -> Option<String> {
         if self.is_personal {
             return Some(familiar(image));
         }
@@ -135,23 +135,23 @@ impl Catalog {
     }
 
     /// The tag for an image that only one namespace may use.
-    pub fn private_tag(&self, namespace: &str, image: &str) -> String {
+    pub(crate) fn private_tag(&self, namespace: &str, image: &str) -> String {
         if self.is_personal { familiar(image) } else { names::private(namespace, image) }
     }
 
     /// Whether a tag has appeared or moved since the engine's images were last listed.
-    pub fn has_yet_to_record(&self, tag: &str, id: &str) -> bool {
+    pub(crate) fn has_yet_to_record(&self, tag: &str, id: &str) -> bool {
         !self.architecture.is_empty() && is_tracked(tag) && self.build(tag, id).is_none()
     }
 
     /// The architecture of the image `id` under `tag`, if this node cannot run it.
-    pub fn foreign(&self, tag: &str, id: &str) -> Option<&str> {
+    pub(crate) fn foreign(&self, tag: &str, id: &str) -> Option<&str> {
         let built = &self.build(tag, id)?.architecture;
         self.check_runs(built).is_err().then_some(built)
     }
 
     /// Checks that this node runs images of an architecture, natively or through an emulator.
-    pub fn check_runs(&self, built: &str) -> Result<(), String> {
+    pub(crate) fn check_runs(&self, built: &str) -> Result<(), String> {
         if self.emulated.contains(architecture(built)) {
             return Ok(());
         }
@@ -159,26 +159,26 @@ impl Catalog {
     }
 
     /// Whether the image `id` under `tag` is the wanted build or a newer one.
-    pub fn satisfies(&self, tag: &str, id: &str, wanted: &Build) -> bool {
+    pub(crate) fn satisfies(&self, tag: &str, id: &str, wanted: &Build) -> bool {
         id == wanted.id || self.build(tag, id).is_some_and(|own| !wanted.supersedes(own))
     }
 
     /// The current build of a tag, if this node lacks it. `id`: the tag's image here.
-    pub fn missing(&self, store: &Store, tag: &str, id: Option<&str>) -> Option<Published> {
+    pub(crate) fn missing(&self, store: &Store, tag: &str, id: Option<&str>) -> Option<Published> {
         let current = images::current(store, &source(store, tag, &self.architecture), &self.architecture)?;
         id.is_none_or(|id| !self.satisfies(tag, id, &current.build)).then_some(current)
     }
 
     /// Whether that engine is asked for a tag before each new pod, because it may have rebuilt it. A build that a user has
     /// put on a node takes precedence.
-    pub fn follows_source(&self, store: &Store, tag: &str) -> bool {
+    pub(crate) fn follows_source(&self, store: &Store, tag: &str) -> bool {
         self.has_source
             && is_tracked(tag)
             && images::current(store, tag, &self.architecture).is_none_or(|current| !current.build.required)
     }
 
     /// The current builds that this node has under another id, by tag.
-    pub fn equal_builds<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = (String, Build)> + 'a {
+    pub(crate) fn equal_builds<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = (String, Build)> + 'a {
         self.tags.iter().filter_map(|(tag, entry)| {
             let current = images::current(store, tag, &entry.build.architecture)?.build;
             let is_equal = current.id != entry.build.id
@@ -188,12 +188,12 @@ impl Catalog {
     }
 
     /// Whether a tag that `accepts` takes has named this build before.
-    pub fn had_build(&self, id: &str, accepts: impl Fn(&str) -> bool) -> bool {
+    pub(crate) fn had_build(&self, id: &str, accepts: impl Fn(&str) -> bool) -> bool {
         self.earlier.iter().any(|earlier| earlier.id == id && accepts(&earlier.tag))
     }
 
     /// The id here of the current build of a tag, under whichever tag this node has it.
-    pub fn find_current(&self, store: &Store, tag: &str) -> Option<&str> {
+    pub(crate) fn find_current(&self, store: &Store, tag: &str) -> Option<&str> {
         let source = source(store, tag, &self.architecture);
         let current = images::current(store, &source, &self.architecture)?.build;
         let is_equal = |entry: &&Entry| {
@@ -209,7 +209,7 @@ impl Catalog {
     }
 
     /// Removes a tag. If it was the cluster's, its build becomes one of the earlier ones.
-    pub fn forget(&mut self, tag: &str) {
+    pub(crate) fn forget(&mut self, tag: &str) {
         let was_shared = self.tags.get(tag).is_some_and(|entry| self.is_shared(tag, &entry.id));
         let entry = self.tags.remove(tag).filter(|_| was_shared);
         let Some(Entry { content: Some(content), build, .. }) = entry else { return };
@@ -226,7 +226,7 @@ impl Catalog {
     }
 
     /// Records the digests of the engine's images, and adopts the [equal builds](Self::equal_builds).
-    pub fn match_digests(&mut self, store: &Store, images: &[Image]) {
+    pub(crate) fn match_digests(&mut self, store: &Store, images: &[Image]) {
         for entry in self.tags.values_mut() {
             let image = images.iter().find(|image| image.id == entry.id);
             entry.digests = image.map(|image| bare(&image.digests)).unwrap_or_default();
@@ -236,7 +236,7 @@ impl Catalog {
         }
     }
 
-    pub fn record(
+    pub(crate) fn record(
         &mut self,
         store: &Store,
         tag: &str,
@@ -291,7 +291,7 @@ impl Catalog {
 }
 
 /// The tag whose record names the build for `tag`. A namespace that has no build of its own takes the public one.
-pub fn source(store: &Store, tag: &str, architecture: &str) -> String {
+pub(super) fn source(store: &Store, tag: &str, architecture: &str) -> String {
     let public = names::origin(tag);
     // A pod can spell a tag of its namespace whose origin is another namespace's tag.
     let takes_public = names::namespace_of(tag).is_some()

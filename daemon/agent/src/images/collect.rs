@@ -19,7 +19,7 @@ const ENVIRONMENTS_LAST: SignedDuration = SignedDuration::from_hours(14 * 24);
 
 impl Builds {
     /// Removes the environments that no pod of the cluster has named for [`ENVIRONMENTS_LAST`].
-    pub async fn expire(&self, engine: &dyn Engine, now: Timestamp) {
+    pub(crate) async fn expire(&self, engine: &dyn Engine, now: Timestamp) {
         if !self.catalog().tags.keys().any(|tag| environments::is_saved(tag)) {
             return;
         }
@@ -42,7 +42,12 @@ impl Builds {
     }
 
     /// Removes unused images, the longest fetched first, while `is_short`. Returns whether it removed any.
-    pub async fn collect(&self, engine: &dyn Engine, pods: &[Tracked], is_short: impl Fn() -> bool) -> bool {
+    pub(crate) async fn collect(
+        &self,
+        engine: &dyn Engine,
+        pods: &[Tracked],
+        is_short: impl Fn() -> bool,
+    ) -> bool {
         let specs = pods.iter().filter(|pod| !pod.is_finished).flat_map(|pod| &pod.pod.spec);
         let mut used: BTreeSet<String> =
             specs.flat_map(all_containers).filter_map(|it| it.image.as_deref().map(familiar)).collect();

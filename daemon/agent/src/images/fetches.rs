@@ -12,7 +12,7 @@ const PATIENCE: Duration = Duration::from_secs(8);
 const MEMORY: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub(crate) enum Stage {
     /// It asks the other nodes.
     Searching,
     /// It waits for the registry's answer.
@@ -38,10 +38,10 @@ struct Fetch {
 }
 
 #[derive(Default)]
-pub struct Fetches(BTreeMap<String, Fetch>);
+pub(crate) struct Fetches(BTreeMap<String, Fetch>);
 
 impl Fetches {
-    pub fn begin(&mut self, name: &str, now: Instant) {
+    pub(crate) fn begin(&mut self, name: &str, now: Instant) {
         self.0.retain(|_, fetch| fetch.stage.is_some() || now - fetch.began < MEMORY);
         self.0
             .entry(name.to_owned())
@@ -50,14 +50,14 @@ impl Fetches {
     }
 
     /// Has no effect on a fetch that has not begun.
-    pub fn reach(&mut self, name: &str, stage: Stage) {
+    pub(crate) fn reach(&mut self, name: &str, stage: Stage) {
         if let Some(present) = self.0.get_mut(name).and_then(|fetch| fetch.stage.as_mut()) {
             *present = stage;
         }
     }
 
     /// Ends a search that has found nothing. `false` if it must be repeated, since another node may be about to pull.
-    pub fn take_turn(&mut self, name: &str) -> bool {
+    pub(crate) fn take_turn(&mut self, name: &str) -> bool {
         let is_overtaken = self.0.get_mut(name).is_some_and(|fetch| std::mem::take(&mut fetch.is_overtaken));
         if !is_overtaken {
             self.reach(name, Stage::Asking);
@@ -65,16 +65,16 @@ impl Fetches {
         !is_overtaken
     }
 
-    pub fn succeed(&mut self, name: &str) {
+    pub(crate) fn succeed(&mut self, name: &str) {
         self.0.remove(name);
     }
 
-    pub fn end(&mut self, name: &str) {
+    pub(crate) fn end(&mut self, name: &str) {
         self.0.entry(name.to_owned()).and_modify(|fetch| fetch.stage = None);
     }
 
     /// Answers a node that needs the image.
-    pub fn is_worth_waiting_for(&mut self, name: &str, asker: Asker, now: Instant) -> bool {
+    pub(crate) fn is_worth_waiting_for(&mut self, name: &str, asker: Asker, now: Instant) -> bool {
         self.0.get_mut(name).is_some_and(|fetch| match fetch.stage {
             Some(Stage::Receiving) => true,
             _ if now - fetch.began >= PATIENCE => false,

@@ -25,7 +25,7 @@ pub struct TotalsQuery {
 
 type Totals = BTreeMap<Owner, Total>;
 
-pub struct Ledger {
+pub(crate) struct Ledger {
     dir: PathBuf,
     unsaved: Mutex<Totals>,
     /// Held while a file changes.
@@ -68,7 +68,7 @@ impl Ledger {
     }
 
     /// Blocks.
-    pub fn totals(&self, query: &TotalsQuery) -> Vec<(Owner, Total)> {
+    pub(crate) fn totals(&self, query: &TotalsQuery) -> Vec<(Owner, Total)> {
         let _files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
         let unsaved = self.unsaved.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let first = query.since.map(|since| self.file(since));

@@ -7,7 +7,8 @@ mod memory_cap;
 mod process_cap;
 mod sampler;
 
-pub use ledger::{Ledger, Owner, Total, TotalsQuery};
+pub(crate) use ledger::Ledger;
+pub use ledger::{Owner, Total, TotalsQuery};
 
 use crate::engine::Engine;
 use crate::environments::Saver;
@@ -49,7 +50,7 @@ pub struct Pressure {
 }
 
 /// A pod on this node.
-pub struct Tracked {
+pub(crate) struct Tracked {
     pub pod: Arc<Pod>,
     pub dir: PathBuf,
     pub accepted: Timestamp,
@@ -58,7 +59,7 @@ pub struct Tracked {
     pub containers: Vec<TrackedContainer>,
 }
 
-pub struct TrackedContainer {
+pub(crate) struct TrackedContainer {
     pub id: String,
     pub name: String,
     /// `None` unless it runs.
@@ -66,7 +67,7 @@ pub struct TrackedContainer {
 }
 
 #[derive(Clone)]
-pub struct Monitor {
+pub(crate) struct Monitor {
     pub questions: mpsc::Sender<Question>,
     pub engine: watch::Receiver<Option<Arc<dyn Engine>>>,
     pub builds: Arc<Builds>,
@@ -104,7 +105,7 @@ async fn memory_of(engine: &dyn Engine, containers: &[String]) -> u64 {
 
 impl Monitor {
     /// Runs until it is dropped. A slow walk of files holds up neither the ledger nor the watch on memory.
-    pub async fn run(self, pressure: watch::Sender<Pressure>) {
+    pub(crate) async fn run(self, pressure: watch::Sender<Pressure>) {
         tokio::join!(
             self.account(),
             self.watch_memory(&pressure),
@@ -121,7 +122,7 @@ impl Monitor {
         answered.await.unwrap_or_default()
     }
 
-    pub async fn departing_containers(&self) -> Vec<String> {
+    pub(crate) async fn departing_containers(&self) -> Vec<String> {
         let (answer, answered) = oneshot::channel();
         _ = self.questions.send(Question::DepartingContainers { answer }).await;
         answered.await.unwrap_or_default()

@@ -19,14 +19,14 @@ const MAX_DEPTH: usize = 256;
 
 /// `securityContext.fsGroupChangePolicy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChangePolicy {
+pub(crate) enum ChangePolicy {
     Always,
     OnRootMismatch,
 }
 
 /// Gives the tree at `root` to `group`, unless `marker` records that this pod has done so: modes that an
 /// init container sets must stay.
-pub fn apply_once(root: &Path, group: u32, policy: ChangePolicy, marker: &Path) -> io::Result<()> {
+pub(crate) fn apply_once(root: &Path, group: u32, policy: ChangePolicy, marker: &Path) -> io::Result<()> {
     if marker.exists() {
         return Ok(());
     }

@@ -44,7 +44,7 @@ pub fn local_volumes(agent_dir: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Returns the volume's directory, creating it on first use.
-pub async fn create(agent_dir: &Path, handle: &str) -> Result<PathBuf, String> {
+pub(crate) async fn create(agent_dir: &Path, handle: &str) -> Result<PathBuf, String> {
     let path = path(agent_dir, handle)?;
     let dir = path.clone();
     let created = blocking(move || {
@@ -59,7 +59,7 @@ pub async fn create(agent_dir: &Path, handle: &str) -> Result<PathBuf, String> {
 }
 
 /// Keeps the directories of this node's released volumes for a while, and then removes them and their objects.
-pub async fn reclaim_forever(
+pub(crate) async fn reclaim_forever(
     mounter: Arc<Mounter>,
     engine: watch::Receiver<Option<Arc<dyn Engine>>>,
     view: View,

@@ -4,9 +4,9 @@
 //! directory that never exists. [`PodMounts::attach`] mounts the volume and replaces the placeholder.
 
 mod fs_group;
-pub mod local;
-pub mod nfs;
-pub mod propagation;
+pub(crate) mod local;
+pub(crate) mod nfs;
+pub(crate) mod propagation;
 
 use crate::engine::{ContainerSpec, Mount};
 use crate::files::pins;
@@ -28,7 +28,7 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 /// The storage of this node.
-pub struct Mounter {
+pub(crate) struct Mounter {
     pub node: String,
     /// The agent's directory.
     pub dir: PathBuf,
@@ -37,21 +37,21 @@ pub struct Mounter {
 }
 
 impl Mounter {
-    pub fn pod_ref(&self, pod: &PodId) -> PodRef {
+    pub(crate) fn pod_ref(&self, pod: &PodId) -> PodRef {
         let PodId { namespace, name, uid } = pod.clone();
         PodRef { namespace, name, uid, node: self.node.clone() }
     }
 }
 
 /// The persistent volumes of one pod.
-pub struct PodMounts {
+pub(crate) struct PodMounts {
     mounter: Arc<Mounter>,
     volumes: Result<Vec<Persistent>, String>,
     policy: ChangePolicy,
     /// The node is confined, the pod's namespace enforces Pod Security, or its author is unprivileged.
     is_confined: bool,
     /// See [`FAIL_WHEN_FULL`].
-    pub fails_when_full: bool,
+    pub(crate) fails_when_full: bool,
     /// Its input artifacts, if it is a workflow's.
     pub inputs: Inputs,
     /// Cancelled when the pod no longer needs its mounts.
@@ -59,7 +59,12 @@ pub struct PodMounts {
 }
 
 impl PodMounts {
-    pub fn new(mounter: Arc<Mounter>, store: &Store, pod: Option<&Pod>, cancel: CancellationToken) -> Self {
+    pub(crate) fn new(
+        mounter: Arc<Mounter>,
+        store: &Store,
+        pod: Option<&Pod>,
+        cancel: CancellationToken,
+    ) -> Self {
         let volumes = pod.map_or(Ok(Vec::new()), |pod| crate::spec::persistent::all(store, pod));
         // A claim may have changed since the plan was made.
         let confined = pod.filter(|_| mounter.confinement.is_confined());
@@ -86,18 +91,18 @@ impl PodMounts {
         }
     }
 
-    pub fn confinement(&self) -> Confinement {
+    pub(crate) fn confinement(&self) -> Confinement {
         self.mounter.confinement
     }
 
     /// Where the pod's sub-paths are [pinned](pins); `None` if it could mount any host path anyway.
-    pub fn pin_dir(&self, pod: &PodId) -> Option<PathBuf> {
+    pub(crate) fn pin_dir(&self, pod: &PodId) -> Option<PathBuf> {
         self.is_confined.then(|| self.mounter.dir.join("pods").join(&pod.uid).join(pins::DIR))
     }
 
     /// Mounts the volumes, points `spec` and `sub_paths` at them, and takes them out of `volumes`. The
     /// returned mounts must be kept until the container has started.
-    pub async fn attach(
+    pub(crate) async fn attach(
         &self,
         pod: &PodId,
         spec: &mut ContainerSpec,

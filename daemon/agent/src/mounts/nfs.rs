@@ -14,14 +14,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The parent of all mount points, in the agent's directory.
-pub const DIR: &str = "nfs";
+pub(crate) const DIR: &str = "nfs";
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A mount point, detached and removed on drop.
-pub struct Mounted(PathBuf);
+pub(crate) struct Mounted(PathBuf);
 
 impl Mounted {
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.0
     }
 }
@@ -40,13 +40,13 @@ impl Drop for Mounted {
 }
 
 /// Detaches the mounts that a killed daemon left behind.
-pub fn detach_leftovers(agent_dir: &Path) {
+pub(crate) fn detach_leftovers(agent_dir: &Path) {
     for entry in fs::read_dir(agent_dir.join(DIR)).into_iter().flatten().flatten() {
         drop(Mounted(entry.path()));
     }
 }
 
-pub async fn mount(
+pub(crate) async fn mount(
     agent_dir: &Path,
     source: &NFSVolumeSource,
     options: &[String],

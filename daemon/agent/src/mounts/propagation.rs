@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Takes `HostToContainer` off the binds whose source is on a private mount, for which Docker would not start the
 /// container. Returns their sources. Blocks.
-pub fn drop_impossible(mounts: &mut [Mount]) -> Vec<String> {
+pub(crate) fn drop_impossible(mounts: &mut [Mount]) -> Vec<String> {
     let mut private = Vec::new();
     for mount in mounts {
         if let Mount::Bind { source, propagation: propagation @ Some("rslave"), .. } = mount

@@ -5,28 +5,28 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 /// A condition's current value.
-pub struct Verdict {
+pub(super) struct Verdict {
     pub holds: bool,
     pub reason: Option<&'static str>,
     pub message: Option<String>,
 }
 
 impl Verdict {
-    pub fn holds() -> Self {
+    pub(super) fn holds() -> Self {
         Self { holds: true, reason: None, message: None }
     }
 
-    pub fn not(reason: &'static str, message: impl Into<Option<String>>) -> Self {
+    pub(super) fn not(reason: &'static str, message: impl Into<Option<String>>) -> Self {
         Self { holds: false, reason: Some(reason), message: message.into() }
     }
 
-    pub fn plain(holds: bool) -> Self {
+    pub(super) fn plain(holds: bool) -> Self {
         Self { holds, reason: None, message: None }
     }
 }
 
 /// The agent's conditions, with their old transition times where the status is unchanged, plus all other conditions unmodified.
-pub fn merge(
+pub(super) fn merge(
     existing: Option<&PodStatus>,
     own: Vec<(&'static str, Verdict)>,
     now: Timestamp,

@@ -25,7 +25,7 @@ const DEADLINE_SLACK: Duration = Duration::from_secs(1);
 
 /// Why a pod must terminate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub(super) enum Ending {
     /// Its object was deleted, so everything is removed.
     Deleted,
     /// Its phase is Succeeded or Failed, which is final. Exited containers stay for their logs.
@@ -37,7 +37,7 @@ pub enum Ending {
 }
 
 /// Why the pod must terminate, if it must.
-pub fn ending(input: &Input, standing: &PodStanding, draft: &mut Draft) -> Option<Ending> {
+pub(super) fn ending(input: &Input, standing: &PodStanding, draft: &mut Draft) -> Option<Ending> {
     let pod = input.context.pod;
     if pod.metadata.deletion_timestamp.is_some() {
         draft.verdict = interruption::deleted_with_node(pod);
@@ -65,7 +65,7 @@ pub fn ending(input: &Input, standing: &PodStanding, draft: &mut Draft) -> Optio
 }
 
 /// Stops running containers, then removes those that are not needed.
-pub fn wind_down(input: &Input, pod: &PodStanding, ending: &Ending, draft: &mut Draft) {
+pub(crate) fn wind_down(input: &Input, pod: &PodStanding, ending: &Ending, draft: &mut Draft) {
     for standing in pod.all().filter(|standing| standing.is_absent()) {
         draft.waiting.insert(standing.container.name.clone(), Waiting::new("ContainerCreating", ""));
     }
@@ -96,7 +96,7 @@ pub fn wind_down(input: &Input, pod: &PodStanding, ending: &Ending, draft: &mut 
 }
 
 /// Cleans up a pod whose containers have all exited, or whose initialisation failed permanently.
-pub fn leave_finished(input: &Input, pod: &PodStanding, draft: &mut Draft) {
+pub(crate) fn leave_finished(input: &Input, pod: &PodStanding, draft: &mut Draft) {
     for standing in pod.all().filter(|standing| standing.is_absent()) {
         draft.waiting.insert(standing.container.name.clone(), Waiting::new("PodInitializing", ""));
     }
@@ -120,7 +120,7 @@ fn remove(observed: &Observed) -> Action {
 
 /// Stops the main containers, then the sidecars one by one in reverse order, since each may need earlier ones. All share the
 /// pod's grace period, after which the order is dropped. Returns whether any container still runs.
-pub fn stop_all(input: &Input, pod: &PodStanding, draft: &mut Draft) -> bool {
+pub(crate) fn stop_all(input: &Input, pod: &PodStanding, draft: &mut Draft) -> bool {
     let running: Vec<_> = pod.running().collect();
     let (sidecars, others): (Vec<_>, Vec<_>) =
         running.iter().partition(|(container, _)| is_sidecar(container));
@@ -147,12 +147,12 @@ pub fn stop_all(input: &Input, pod: &PodStanding, draft: &mut Draft) -> bool {
     !running.is_empty() || !stray.is_empty()
 }
 
-pub fn stop(input: &Input, container: &Container, observed: &Observed, why: &str, draft: &mut Draft) {
+pub(super) fn stop(input: &Input, container: &Container, observed: &Observed, why: &str, draft: &mut Draft) {
     stop_within(input, container, observed, grace(input), why, draft);
 }
 
 /// The same, for a container whose grace period differs from its pod's.
-pub fn stop_within(
+pub(crate) fn stop_within(
     input: &Input,
     container: &Container,
     observed: &Observed,
@@ -194,7 +194,7 @@ fn stop_after(
 }
 
 /// The grace period. It counts from when this node learns of the termination, so clocks need not agree.
-pub fn grace(input: &Input) -> Duration {
+pub(super) fn grace(input: &Input) -> Duration {
     if input.may == May::Stop {
         return Duration::ZERO;
     }
@@ -206,7 +206,7 @@ pub fn grace(input: &Input) -> Duration {
 }
 
 /// Whether every container that the pod's termination waits for has exited.
-pub fn nothing_runs(pod: &PodStanding) -> bool {
+pub(crate) fn nothing_runs(pod: &PodStanding) -> bool {
     pod.all()
         .all(|standing| matches!(standing.current, Current::Ended(_) | Current::Absent | Current::Created(_)))
 }

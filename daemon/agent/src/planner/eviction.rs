@@ -14,7 +14,7 @@ const GRACE: Duration = Duration::from_secs(2);
 pub struct Eviction {
     pub message: String,
     /// The pod is not the cause, so it uses up no retry.
-    pub disrupted: bool,
+    pub(crate) disrupted: bool,
 }
 
 impl Eviction {

@@ -59,7 +59,7 @@ impl ImageIndex {
     }
 
     /// The `imageID` for a content id: a pullable reference if a registry has the image, as in `cri-dockerd`.
-    pub fn status_id(&self, id: &str) -> String {
+    pub(crate) fn status_id(&self, id: &str) -> String {
         match self.digests.get(id) {
             Some(digest) => format!("docker-pullable://{}", names::origin(digest)),
             None => format!("docker://{id}"),

@@ -13,7 +13,7 @@ use k8s_openapi::api::core::v1::Container;
 use std::time::Duration;
 
 /// Kubernetes' default: `Always` for `:latest` and untagged names.
-pub fn pull_policy(container: &Container) -> &str {
+pub(crate) fn pull_policy(container: &Container) -> &str {
     match container.image_pull_policy.as_deref() {
         Some(policy) if !policy.is_empty() => policy,
         _ if familiar(container.image.as_deref().unwrap_or_default()).ends_with(":latest") => "Always",
@@ -73,7 +73,7 @@ fn local_tag(input: &Input, image: &str) -> Result<String, Waiting> {
 }
 
 /// The image name to create the container with. Otherwise the reason for waiting; requests a pull if one is due.
-pub fn ready(
+pub(super) fn ready(
     input: &Input,
     container: &Container,
     restart_count: u32,

@@ -15,7 +15,7 @@ use k8s_openapi::api::core::v1::{Pod, PodCondition, PodStatus};
 use std::time::Duration;
 
 /// The condition's reason, as the kubelet sets it on node shutdown.
-pub const REASON: &str = "TerminationByKubelet";
+pub(crate) const REASON: &str = "TerminationByKubelet";
 /// Its reason when the leader deletes the pod because of its node.
 const BY_LEADER: &str = "DeletionByTaintManager";
 /// The pod's `status.reason`.
@@ -37,7 +37,7 @@ fn restart_policy(pod: &Pod) -> &str {
 }
 
 /// Why a deleted pod has failed, whatever its exit code, if its node is the cause.
-pub fn deleted_with_node(pod: &Pod) -> Option<Verdict> {
+pub(crate) fn deleted_with_node(pod: &Pod) -> Option<Verdict> {
     let mut conditions = pod.status.as_ref().filter(|_| is_work(pod))?.conditions.iter().flatten();
     let cause =
         conditions.find(|it| it.type_ == DISRUPTION_TARGET && it.reason.as_deref() == Some(BY_LEADER))?;
@@ -47,7 +47,7 @@ pub fn deleted_with_node(pod: &Pod) -> Option<Verdict> {
 }
 
 /// Why the pod must fail, if it was or must be interrupted.
-pub fn interruption(input: &Input, pod: &PodStanding) -> Option<Verdict> {
+pub(crate) fn interruption(input: &Input, pod: &PodStanding) -> Option<Verdict> {
     let succeeded = |it: &Standing| matches!(&it.current, Current::Ended(ended) if ended.succeeded());
     let would_count = match restart_policy(input.context.pod) {
         "Never" => true,
@@ -76,12 +76,12 @@ pub fn interruption(input: &Input, pod: &PodStanding) -> Option<Verdict> {
 }
 
 /// Whether a status composed by this agent reports an interruption.
-pub fn is_reported(status: &PodStatus) -> bool {
+pub(crate) fn is_reported(status: &PodStatus) -> bool {
     status.conditions.iter().flatten().any(is_own_condition)
 }
 
 /// Whether this is the agent's condition for an interruption.
-pub fn is_own_condition(condition: &PodCondition) -> bool {
+pub(crate) fn is_own_condition(condition: &PodCondition) -> bool {
     condition.type_ == DISRUPTION_TARGET && condition.reason.as_deref() == Some(REASON)
 }
 

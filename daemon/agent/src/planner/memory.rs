@@ -12,7 +12,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Memory {
     /// When this node first saw the pod.
-    pub accepted_at: Timestamp,
+    pub(crate) accepted_at: Timestamp,
     /// By container and restart count: the image for that start.
     pub pulls: BTreeMap<(String, u32), Pull>,
     /// By container: its consecutive crashes.
@@ -28,7 +28,7 @@ pub struct Memory {
     /// Probe results by container id.
     pub health: BTreeMap<String, Health>,
     /// By container: the start whose `postStart` hook has not succeeded yet.
-    pub post_starts: BTreeMap<String, PostStart>,
+    pub(crate) post_starts: BTreeMap<String, PostStart>,
     /// The latest composed status, which may be ahead of the local replica.
     pub status: Option<PodStatus>,
 }
@@ -37,7 +37,7 @@ pub struct Memory {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Crashes {
     pub restart_count: u32,
-    pub in_a_row: u32,
+    pub(crate) in_a_row: u32,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -74,7 +74,7 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    pub fn retry_at(&self) -> Timestamp {
+    pub(crate) fn retry_at(&self) -> Timestamp {
         after(self.at, delay(self.failures))
     }
 }
@@ -89,7 +89,7 @@ pub struct Health {
 
 /// A start that waits for its hook. Until then the container does not count as running.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PostStart {
+pub(crate) struct PostStart {
     pub restart_count: u32,
     pub hook: Hook,
 }
@@ -110,13 +110,13 @@ impl Memory {
         Self { accepted_at, ..Self::default() }
     }
 
-    pub fn pull_begun(&mut self, container: &str, restart_count: u32) {
+    pub(crate) fn pull_begun(&mut self, container: &str, restart_count: u32) {
         // Only the newest start's image matters.
         self.pulls.retain(|(name, count), _| name != container || *count == restart_count);
         self.pulls.entry((container.to_owned(), restart_count)).or_default().state = PullState::Pending;
     }
 
-    pub fn pull_ended(
+    pub(crate) fn pull_ended(
         &mut self,
         container: &str,
         restart_count: u32,
@@ -146,7 +146,7 @@ impl Memory {
 
     /// The consecutive crashes that determine the back-off after start `restart_count` has exited. As in the kubelet, a daemon
     /// restart resets the count: a node's failure is not the container's fault.
-    pub fn crashes_in_a_row(&self, container: &str, restart_count: u32, ran: Option<Duration>) -> u32 {
+    pub(crate) fn crashes_in_a_row(&self, container: &str, restart_count: u32, ran: Option<Duration>) -> u32 {
         match self.crashes.get(container) {
             // The restart is already decided, so no back-off remains.
             Some(crashes) if crashes.restart_count > restart_count => 0,
@@ -157,13 +157,13 @@ impl Memory {
     }
 
     /// The state of a start's `postStart` hook; `None` if there is none or it has succeeded.
-    pub fn hook(&self, container: &str, restart_count: u32) -> Option<&Hook> {
+    pub(crate) fn hook(&self, container: &str, restart_count: u32) -> Option<&Hook> {
         let start = self.post_starts.get(container).filter(|start| start.restart_count == restart_count);
         start.map(|start| &start.hook)
     }
 
     /// `None` means that the hook succeeded.
-    pub fn set_hook(&mut self, container: &str, restart_count: u32, hook: Option<Hook>) {
+    pub(crate) fn set_hook(&mut self, container: &str, restart_count: u32, hook: Option<Hook>) {
         match hook {
             Some(hook) => {
                 _ = self.post_starts.insert(container.to_owned(), PostStart { restart_count, hook })
@@ -183,7 +183,7 @@ impl Memory {
 
     /// Drops hooks that are still due after all starts have finished or failed, unless their container exists: the engine may
     /// have started it and disconnected before replying.
-    pub fn starts_are_over<'o>(&mut self, there: impl Iterator<Item = &'o Observed> + Clone) {
+    pub(crate) fn starts_are_over<'o>(&mut self, there: impl Iterator<Item = &'o Observed> + Clone) {
         self.post_starts.retain(|name, start| {
             let is_its = |observed: &Observed| {
                 matches!(&observed.role, Role::Container(of) if of == name)
@@ -212,7 +212,7 @@ impl Memory {
     }
 
     /// Whether a stop is in progress. With `at_once`, only an immediate kill counts.
-    pub fn is_stopping(&self, id: &str, at_once: bool) -> bool {
+    pub(crate) fn is_stopping(&self, id: &str, at_once: bool) -> bool {
         self.stopping.contains_key(id) && (!at_once || self.killing.contains(id))
     }
 

@@ -31,8 +31,9 @@ pub use image_index::ImageIndex;
 pub(crate) use images::pull_policy;
 pub use input::Input;
 pub(crate) use interruption::is_work;
-pub use memory::{Health, Hook, Memory, PostStart};
-pub use notes::{PodNote, notes_between};
+pub use memory::{Health, Hook, Memory};
+pub use notes::PodNote;
+pub(crate) use notes::notes_between;
 pub use standing::status_of;
 pub use status::with_others;
 pub(crate) use status::{FROZEN, RESIZE_IN_PROGRESS, RESIZE_PENDING};
@@ -93,7 +94,7 @@ pub fn clear_away<'a>(orphans: impl Iterator<Item = &'a Observed>, memory: &Memo
 }
 
 /// An Event about a pod, as shown by `kubectl describe`.
-pub fn note_for(pod: &super::identity::PodId, note: PodNote) -> Note {
+pub(crate) fn note_for(pod: &super::identity::PodId, note: PodNote) -> Note {
     use gaggle_sched::controller::NoteKind;
     use gaggle_sched::state::Key;
     Note {

@@ -22,7 +22,7 @@ impl PodNote {
 }
 
 /// The Events to emit for a status change.
-pub fn notes_between(before: Option<&PodStatus>, after: &PodStatus) -> Vec<PodNote> {
+pub(crate) fn notes_between(before: Option<&PodStatus>, after: &PodStatus) -> Vec<PodNote> {
     let mut notes = Vec::new();
     for status in statuses(after) {
         let Some(waiting) = waiting(status) else { continue };

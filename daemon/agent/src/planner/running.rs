@@ -15,7 +15,7 @@ use k8s_openapi::api::core::v1::{Container, Node};
 use std::time::Duration;
 
 /// Starts and restarts containers as needed, and cleans up a finished pod.
-pub fn carry_on(input: &Input, pod: &PodStanding, draft: &mut Draft) {
+pub(crate) fn carry_on(input: &Input, pod: &PodStanding, draft: &mut Draft) {
     tidy(pod, draft);
     let finished = |standing: &Standing| matches!(&standing.current, Current::Ended(ended) if !restarts(input, &standing.container, ended));
     let init_failed = pod.init.iter().any(|init| {
@@ -52,7 +52,7 @@ pub fn carry_on(input: &Input, pod: &PodStanding, draft: &mut Draft) {
 }
 
 /// Whether a container that ended is to run again.
-pub fn restarts(input: &Input, container: &Container, ended: &Ended) -> bool {
+pub(super) fn restarts(input: &Input, container: &Container, ended: &Ended) -> bool {
     let spec = input.context.pod.spec.as_ref();
     if spec.is_some_and(|spec| spec::is_ephemeral(spec, &container.name)) {
         return false;
@@ -170,14 +170,14 @@ fn has_hook(container: &Container) -> bool {
 }
 
 /// Whether a container has started, as later containers require.
-pub fn has_started(input: &Input, standing: &Standing) -> bool {
+pub(crate) fn has_started(input: &Input, standing: &Standing) -> bool {
     let Current::Running { observed, .. } = standing.current else { return false };
     standing.container.startup_probe.is_none()
         || input.memory.health.get(&observed.id).is_some_and(|health| health.started)
 }
 
 /// Whether the containers after this sidecar must still wait. Argo's sidecars may be short commands, which are never seen running.
-pub fn blocks_start(input: &Input, sidecar: &Standing) -> bool {
+pub(crate) fn blocks_start(input: &Input, sidecar: &Standing) -> bool {
     let last_exit = match &sidecar.current {
         Current::Ended(ended) => Some(&ended.terminated),
         _ => sidecar.previous.as_ref(),

@@ -18,30 +18,30 @@ const KILLED: i32 = 137;
 
 /// A container that ended.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Ended {
+pub(super) struct Ended {
     pub restart_count: u32,
     pub terminated: ContainerStateTerminated,
     pub image_id: String,
-    pub spec_hash: Option<String>,
+    pub(crate) spec_hash: Option<String>,
 }
 
 impl Ended {
-    pub fn succeeded(&self) -> bool {
+    pub(crate) fn succeeded(&self) -> bool {
         self.terminated.exit_code == 0
     }
 
-    pub fn finished_at(&self) -> Option<Timestamp> {
+    pub(super) fn finished_at(&self) -> Option<Timestamp> {
         self.terminated.finished_at.as_ref().map(|time| time.0)
     }
 
-    pub fn ran(&self) -> Option<Duration> {
+    pub(super) fn ran(&self) -> Option<Duration> {
         let started = self.terminated.started_at.as_ref()?.0;
         Duration::try_from(self.finished_at()?.duration_since(started)).ok()
     }
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Current<'a> {
+pub(super) enum Current<'a> {
     Absent,
     /// Created but not started.
     Created(&'a Observed),
@@ -59,7 +59,7 @@ pub enum Current<'a> {
 
 /// The state of one container.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Standing<'a> {
+pub(super) struct Standing<'a> {
     pub container: Cow<'a, Container>,
     pub current: Current<'a>,
     /// The previous instance, for `lastState`.
@@ -70,11 +70,11 @@ pub struct Standing<'a> {
 }
 
 impl Standing<'_> {
-    pub fn is_absent(&self) -> bool {
+    pub(crate) fn is_absent(&self) -> bool {
         matches!(self.current, Current::Absent)
     }
 
-    pub fn next_count(&self) -> u32 {
+    pub(crate) fn next_count(&self) -> u32 {
         match &self.current {
             Current::Ended(ended) => ended.restart_count.saturating_add(1),
             _ => self.restart_count,
@@ -83,17 +83,17 @@ impl Standing<'_> {
 }
 
 /// The state of a pod's containers.
-pub struct PodStanding<'a> {
-    pub sandbox: Option<&'a Observed>,
-    pub old_sandboxes: Vec<&'a Observed>,
-    pub init: Vec<Standing<'a>>,
+pub(super) struct PodStanding<'a> {
+    pub(crate) sandbox: Option<&'a Observed>,
+    pub(crate) old_sandboxes: Vec<&'a Observed>,
+    pub(crate) init: Vec<Standing<'a>>,
     pub main: Vec<Standing<'a>>,
     /// Added while the pod runs; it does not wait for them.
-    pub ephemeral: Vec<Standing<'a>>,
+    pub(crate) ephemeral: Vec<Standing<'a>>,
 }
 
 impl<'a> PodStanding<'a> {
-    pub fn of(input: &Input<'a>) -> Self {
+    pub(super) fn of(input: &Input<'a>) -> Self {
         let of_role = |role: &Role| {
             let mut found: Vec<&Observed> =
                 input.observed.iter().filter(|observed| observed.role == *role).collect();
@@ -130,12 +130,12 @@ impl<'a> PodStanding<'a> {
         }
     }
 
-    pub fn all(&self) -> impl Iterator<Item = &Standing<'a>> {
+    pub(super) fn all(&self) -> impl Iterator<Item = &Standing<'a>> {
         self.init.iter().chain(&self.main).chain(&self.ephemeral)
     }
 
     /// Containers with live processes, whether or not they count as running.
-    pub fn running(&self) -> impl Iterator<Item = (&Container, &'a Observed)> {
+    pub(super) fn running(&self) -> impl Iterator<Item = (&Container, &'a Observed)> {
         self.all().filter_map(|standing| match standing.current {
             Current::Running { observed, .. } | Current::Starting { observed, .. } => {
                 Some((&*standing.container, observed))
@@ -145,13 +145,13 @@ impl<'a> PodStanding<'a> {
     }
 
     /// The addresses of the pod, if its sandbox runs.
-    pub fn ips(&self) -> Option<&'a [String]> {
+    pub(super) fn ips(&self) -> Option<&'a [String]> {
         self.sandbox.filter(|sandbox| sandbox.is_running()).map(|sandbox| sandbox.ips.as_slice())
     }
 }
 
 /// The statuses of all containers, of any kind.
-pub fn statuses(status: &PodStatus) -> impl Iterator<Item = &ContainerStatus> {
+pub(super) fn statuses(status: &PodStatus) -> impl Iterator<Item = &ContainerStatus> {
     let declared = status.init_container_statuses.iter().chain(&status.container_statuses);
     declared.chain(&status.ephemeral_container_statuses).flatten()
 }

@@ -29,7 +29,7 @@ const OWN: [&str; 7] = [
     RESIZE_IN_PROGRESS,
 ];
 
-pub fn compose(input: &Input, pod: &PodStanding, draft: &Draft) -> PodStatus {
+pub(crate) fn compose(input: &Input, pod: &PodStanding, draft: &Draft) -> PodStatus {
     let existing = input.context.pod.status.as_ref();
     let last = input.memory.status.as_ref();
     let init: Vec<_> = pod.init.iter().map(|standing| container(input, standing, draft)).collect();

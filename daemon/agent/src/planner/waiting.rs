@@ -7,7 +7,7 @@ use super::{ending, running};
 use crate::hold::May;
 
 /// Leaves running containers alone, or kills them if the pod may already run elsewhere. Starts nothing.
-pub fn wait(input: &Input, pod: &PodStanding, draft: &mut Draft) {
+pub(super) fn wait(input: &Input, pod: &PodStanding, draft: &mut Draft) {
     let why = match input.may {
         May::Stop => {
             // The sandbox runs no workload, and keeps the pod's address for when it resumes.

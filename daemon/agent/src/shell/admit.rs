@@ -23,7 +23,7 @@ pub(super) const OWNED_PATIENCE: SignedDuration = SignedDuration::from_secs(10);
 const LOOK_AGAIN: SignedDuration = SignedDuration::from_secs(1);
 
 /// Tries the engine until it passes.
-pub async fn try_engine(engine: Arc<dyn Engine>, dir: PathBuf, reports: mpsc::Sender<Report>) {
+pub(super) async fn try_engine(engine: Arc<dyn Engine>, dir: PathBuf, reports: mpsc::Sender<Report>) {
     let mut wait = FIRST_RETRY;
     loop {
         let result = engine.check(&dir).await;

@@ -10,7 +10,7 @@ use gaggle_base::pods::{PodRef, Stdio, StreamError};
 
 impl Shell {
     /// Answers from this node's pods. The caller may have gone.
-    pub fn answer(&mut self, question: Question) {
+    pub(crate) fn answer(&mut self, question: Question) {
         match question {
             Question::Pods { with_finished, answer } => _ = answer.send(self.tracked(with_finished)),
             Question::DepartingContainers { answer } => {

@@ -10,7 +10,7 @@ use crate::planner::Hook;
 use crate::spec::find_container;
 
 impl Shell {
-    pub fn attend(&mut self, uid: &str) {
+    pub(crate) fn attend(&mut self, uid: &str) {
         self.run_hooks(uid);
         self.watch_health(uid);
     }
@@ -59,7 +59,7 @@ impl Shell {
     }
 
     /// The target of a probe or hook, if the pod is wanted and the engine is connected.
-    pub fn subject(&self, uid: &str, id: &str) -> Option<Subject> {
+    pub(crate) fn subject(&self, uid: &str, id: &str) -> Option<Subject> {
         let (entry, linked) = (self.entries.get(uid)?, self.linked.as_ref()?);
         let Role::Container(name) = &entry.containers.get(id)?.role else { return None };
         let container = find_container(entry.pod()?.spec.as_ref()?, name)?.into_owned();

@@ -123,7 +123,11 @@ impl Shell {
 }
 
 /// Fails refused pods, and completes their deletion.
-pub async fn fail_forever(mut refusals: watch::Receiver<Refusals>, view: View, propose: Arc<dyn Propose>) {
+pub(crate) async fn fail_forever(
+    mut refusals: watch::Receiver<Refusals>,
+    view: View,
+    propose: Arc<dyn Propose>,
+) {
     while let Ok(due) = refusals.wait_for(|all| !all.is_empty()).await.map(|all| all.clone()) {
         for (id, refusal) in due {
             let key = Key::of::<Pod>(id.namespace, id.name);

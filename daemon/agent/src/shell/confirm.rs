@@ -16,7 +16,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 const ASK_AGAIN_MS: u64 = 1_000;
 
 /// The result of the pending confirmation, if any.
-pub async fn answer(confirming: &mut Option<BoxFuture<'static, Confirmed>>) -> Confirmed {
+pub(super) async fn answer(confirming: &mut Option<BoxFuture<'static, Confirmed>>) -> Confirmed {
     match confirming {
         Some(question) => question.await,
         None => std::future::pending().await,
@@ -25,18 +25,18 @@ pub async fn answer(confirming: &mut Option<BoxFuture<'static, Confirmed>>) -> C
 
 impl Shell {
     /// The uids of the at-most-once pods that are, or should be, here.
-    pub fn singles(&self) -> Vec<String> {
+    pub(crate) fn singles(&self) -> Vec<String> {
         let is_single = |uid: &&String| self.entries.get(*uid).is_some_and(Entry::is_single);
         self.single_candidates.iter().filter(is_single).cloned().collect()
     }
 
-    pub fn longest_wait(&self, idle: Duration) -> Duration {
+    pub(crate) fn longest_wait(&self, idle: Duration) -> Duration {
         let watchful = !self.inputs.hold.was_confirmed() || !self.singles().is_empty();
         if watchful { LOOK_EVERY } else { idle }
     }
 
     /// Checks whether at-most-once pods may still run. Comes first in every iteration.
-    pub fn heed_the_hold(&mut self) {
+    pub(crate) fn heed_the_hold(&mut self) {
         let now_ms = boottime_ms();
         let singles = self.singles();
         // Without at-most-once pods, long sleeps are normal and harmless.
@@ -75,7 +75,7 @@ impl Shell {
         }
     }
 
-    pub fn confirmed(&mut self, Confirmed { asked_ms, revision }: Confirmed) {
+    pub(crate) fn confirmed(&mut self, Confirmed { asked_ms, revision }: Confirmed) {
         self.confirming = None;
         let Some(revision) = revision else { return };
         if self.inputs.view.revision() < revision {

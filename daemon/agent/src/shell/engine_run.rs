@@ -13,7 +13,7 @@ use std::path::Path;
 const FILE: &str = "engine-run.json";
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct EngineRun {
+pub(crate) struct EngineRun {
     /// See [`crate::engine::Engine::run_id`].
     id: Option<String>,
     /// The containers that an earlier run of the engine started.
@@ -22,7 +22,12 @@ pub struct EngineRun {
 
 impl EngineRun {
     /// The run of an engine that has just been listed. `earlier` is that of this process's last connection, which broke.
-    pub fn find(earlier: Option<Self>, id: Option<String>, containers: &[Observed], dir: &Path) -> Self {
+    pub(crate) fn find(
+        earlier: Option<Self>,
+        id: Option<String>,
+        containers: &[Observed],
+        dir: &Path,
+    ) -> Self {
         let started = containers.iter().filter(|observed| observed.state != RunState::Created);
         let started = started.map(|observed| observed.id.clone()).collect();
         let run = match earlier {
@@ -39,7 +44,7 @@ impl EngineRun {
         run
     }
 
-    pub fn has_inherited(&self, container: &str) -> bool {
+    pub(crate) fn has_inherited(&self, container: &str) -> bool {
         self.inherited.contains(container)
     }
 

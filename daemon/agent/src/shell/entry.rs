@@ -20,12 +20,12 @@ use tokio_util::sync::CancellationToken;
 
 /// A pod as stored in the local replica.
 #[derive(Clone)]
-pub struct Wanted {
+pub(crate) struct Wanted {
     pub object: Arc<Object>,
     pub pod: Arc<Pod>,
 }
 
-pub struct Entry {
+pub(crate) struct Entry {
     pub id: PodId,
     /// `None` if the pod is known only from its containers.
     pub wanted: Option<Wanted>,
@@ -63,7 +63,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    pub fn new(id: PodId, now: Timestamp) -> Self {
+    pub(crate) fn new(id: PodId, now: Timestamp) -> Self {
         Self {
             id,
             wanted: None,
@@ -91,28 +91,28 @@ impl Entry {
     }
 
     /// The pod as stored in the local replica.
-    pub fn pod(&self) -> Option<&Pod> {
+    pub(crate) fn pod(&self) -> Option<&Pod> {
         self.wanted.as_ref().map(|wanted| wanted.pod.as_ref())
     }
 
     /// Whether this is an at-most-once pod.
-    pub fn is_single(&self) -> bool {
+    pub(crate) fn is_single(&self) -> bool {
         self.containers.values().any(|observed| observed.single)
             || self.wanted.as_ref().is_some_and(|wanted| is_single(&wanted.pod))
     }
 
     /// Whether a failed operation is still backing off.
-    pub fn is_resting(&self) -> bool {
+    pub(crate) fn is_resting(&self) -> bool {
         self.retry_at.is_some_and(|at| Instant::now() < at)
     }
 
-    pub fn key(&self) -> Key {
+    pub(crate) fn key(&self) -> Key {
         Key::of::<Pod>(self.id.namespace.clone(), self.id.name.clone())
     }
 }
 
 #[derive(Default)]
-pub struct Control {
+pub(crate) struct Control {
     /// Containers that are frozen, by id.
     pub frozen: BTreeSet<String>,
     /// The pod is to be frozen, so nothing probes it.
@@ -121,35 +121,35 @@ pub struct Control {
     pub changing: BTreeSet<String>,
     /// Why the last change failed, and when to try again.
     pub failure: Option<(String, Timestamp)>,
-    pub sizes: Sizes,
+    pub(crate) sizes: Sizes,
     pub eviction: Option<Eviction>,
     /// When the containers of the finished pod are removed, to free the disk or to erase Secrets.
-    pub reclaim_at: Option<Timestamp>,
+    pub(crate) reclaim_at: Option<Timestamp>,
     /// When to check whether the finished pod's containers can be removed to erase their Secrets.
-    pub secrets_check_at: Option<Timestamp>,
+    pub(crate) secrets_check_at: Option<Timestamp>,
 }
 
 impl Control {
     /// Whether probes can run. They would also fail while a freeze that is no longer wanted is under way.
-    pub fn is_thawed(&self) -> bool {
+    pub(crate) fn is_thawed(&self) -> bool {
         !self.is_held && self.frozen.is_empty() && self.changing.is_empty()
     }
 
-    pub fn may_change(&self, id: &str, now: Timestamp) -> bool {
+    pub(crate) fn may_change(&self, id: &str, now: Timestamp) -> bool {
         !self.changing.contains(id) && self.failure.as_ref().is_none_or(|(_, until)| *until <= now)
     }
 }
 
 /// What each start of a container runs with, by name and restart count.
-pub type Sizes = BTreeMap<(String, u32), ResourceRequirements>;
+pub(crate) type Sizes = BTreeMap<(String, u32), ResourceRequirements>;
 
 #[derive(Default)]
-pub struct TaskState {
+pub(crate) struct TaskState {
     /// `None` until the pod is sampled.
     pub used: Option<Total>,
     pub task: Option<Arc<PodTask>>,
     pub is_busy: bool,
-    pub is_staged: bool,
+    pub(crate) is_staged: bool,
     /// Why a transfer waits.
     pub waiting: Waiting,
     /// The [`gaggle_workflow::task::Report`], as JSON.
@@ -157,10 +157,10 @@ pub struct TaskState {
 }
 
 #[derive(Default)]
-pub struct VolumeState {
+pub(crate) struct VolumeState {
     /// Whether the pod has a shared volume; `None` until all its claims have been seen bound.
     pub is_shared: Option<bool>,
-    pub is_draining: bool,
+    pub(crate) is_draining: bool,
     pub outcome: Option<Result<(), DrainError>>,
     /// Ends the pod's waits for mounts and drains.
     pub cancel: CancellationToken,
@@ -168,7 +168,7 @@ pub struct VolumeState {
 
 impl VolumeState {
     /// Cancels the waits in progress. Later ones are unaffected, since a pod can be adopted again.
-    pub fn cancel_waits(&mut self) {
+    pub(crate) fn cancel_waits(&mut self) {
         std::mem::take(&mut self.cancel).cancel();
     }
 }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 impl Shell {
     /// Applies the local replica's changes since the last call.
-    pub fn follow(&mut self) {
+    pub(crate) fn follow(&mut self) {
         let changes = self.seen.map(|seen| self.inputs.view.changes_after(seen));
         let Some(Ok(changes)) = changes else { return self.follow_all() };
         let (pods, nodes) = (resource_of::<Pod>(), resource_of::<Node>());
@@ -74,13 +74,13 @@ impl Shell {
     }
 
     /// A replica that follows no group, or lags behind it, may lack wanted pods. On a node that has left, no pod is wanted.
-    pub fn knows_all_wanted(&self) -> bool {
+    pub(crate) fn knows_all_wanted(&self) -> bool {
         let told = *self.inputs.current.borrow() && self.inputs.hold.was_confirmed();
         told || self.inputs.left.is_cancelled()
     }
 
     /// Whether the entry's pod is known not to belong on this node.
-    pub fn is_orphan(&self, entry: &Entry) -> bool {
+    pub(crate) fn is_orphan(&self, entry: &Entry) -> bool {
         entry.wanted.is_none() && (self.knows_all_wanted() || self.is_refused(&entry.id))
     }
 
@@ -88,7 +88,7 @@ impl Shell {
         object.node() == Some(&self.inputs.owner.node)
     }
 
-    pub fn follow_all(&mut self) {
+    pub(crate) fn follow_all(&mut self) {
         self.seen = Some(self.inputs.view.seen());
         self.look();
         // The changes are unknown, so assume that everything changed.

@@ -45,7 +45,7 @@ const CODES: [&str; 17] = [
 ];
 
 /// Runs the check. Errors use Kubernetes' wording.
-pub async fn check(subject: &Subject, action: &GRPCAction, within: Duration) -> Result<(), String> {
+pub(super) async fn check(subject: &Subject, action: &GRPCAction, within: Duration) -> Result<(), String> {
     let port = u16::try_from(action.port).map_err(|_| format!("invalid port number: {}", action.port))?;
     let place = authority(&subject.address, port);
     let (seconds, until) = (within.as_secs(), Instant::now() + within);

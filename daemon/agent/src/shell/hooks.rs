@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// Runs a hook to completion; the caller applies any timeout. An error uses Kubernetes' wording and includes the command's
 /// output, so it belongs only in the pod's status.
-pub async fn run(subject: &Subject, handler: &LifecycleHandler) -> Result<(), String> {
+pub(super) async fn run(subject: &Subject, handler: &LifecycleHandler) -> Result<(), String> {
     let pod = &subject.pod;
     let whose = format!(
         "for Container \"{}\" in Pod \"{}_{}({})\" failed - error",

@@ -19,14 +19,14 @@ const BODY_BYTES: usize = 10 << 10;
 const REDIRECTS: usize = 10;
 
 #[derive(Clone, Debug)]
-pub struct Get {
+pub(super) struct Get {
     place: Place,
     headers: HeaderMap,
 }
 
 impl Get {
     /// `purpose` goes into the User-Agent: `probe` or `lifecycle`.
-    pub fn new(subject: &Subject, action: &HTTPGetAction, purpose: &str) -> Result<Self, String> {
+    pub(super) fn new(subject: &Subject, action: &HTTPGetAction, purpose: &str) -> Result<Self, String> {
         let place = Place {
             tls: action.scheme.as_deref().is_some_and(|scheme| scheme.eq_ignore_ascii_case("https")),
             host: subject.host(action.host.as_deref()).to_owned(),
@@ -53,7 +53,7 @@ impl Get {
     }
 
     /// The response status. Redirects are followed only on the same host.
-    pub async fn send(&self) -> Result<StatusCode, String> {
+    pub(super) async fn send(&self) -> Result<StatusCode, String> {
         let mut place = self.place.clone();
         for _ in 0..REDIRECTS {
             let (status, location) = self.ask(&place).await.map_err(|why| self.failed(&why))?;
@@ -66,7 +66,7 @@ impl Get {
     }
 
     /// An error in Kubernetes' wording.
-    pub fn failed(&self, why: &str) -> String {
+    pub(super) fn failed(&self, why: &str) -> String {
         format!("Get \"{}\": {why}", self.place)
     }
 

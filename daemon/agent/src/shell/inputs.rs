@@ -28,7 +28,7 @@ const REMOVE_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 impl Shell {
     /// Starts connecting to the engine.
-    pub fn link(&mut self) {
+    pub(crate) fn link(&mut self) {
         self.tasks.spawn(link::link(
             self.inputs.connector.clone(),
             self.executor_for(),
@@ -134,7 +134,7 @@ impl Shell {
         self.entries.get_mut(uid)
     }
 
-    pub fn event(&mut self, event: Option<Result<EngineEvent, EngineError>>) {
+    pub(crate) fn event(&mut self, event: Option<Result<EngineEvent, EngineError>>) {
         match event {
             Some(Ok(event)) => self.happened(event),
             Some(Err(error)) => {
@@ -269,7 +269,7 @@ impl Shell {
         });
     }
 
-    pub fn take(&mut self, report: Report) {
+    pub(crate) fn take(&mut self, report: Report) {
         match report {
             Report::Linked(listing) => self.linked(*listing),
             Report::Unreachable(error) => self.unlinked(&error),

@@ -19,7 +19,7 @@ const STALLED_AFTER: Duration = Duration::from_secs(30);
 const REMOVALS_AT_ONCE: usize = 2;
 
 /// Shared by tasks, so that the engine and the disk are not overloaded.
-pub struct Limits {
+pub(crate) struct Limits {
     starts: Semaphore,
     pace: Mutex<Pace>,
     removals: Semaphore,
@@ -35,7 +35,7 @@ struct Pace {
 }
 
 /// The right to start one container.
-pub struct Start<'a> {
+pub(crate) struct Start<'a> {
     limits: &'a Limits,
     permit: Option<SemaphorePermit<'a>>,
     /// `None` if the permit was not used.
@@ -61,7 +61,7 @@ impl Drop for Start<'_> {
 }
 
 impl Limits {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             starts: Semaphore::new(STARTS_AT_ONCE),
             pace: Mutex::new(Pace {
@@ -101,13 +101,13 @@ impl Limits {
     }
 
     /// Before a container of a pod that has its sandbox.
-    pub async fn container(&self) -> Result<Start<'_>, AcquireError> {
+    pub(crate) async fn container(&self) -> Result<Start<'_>, AcquireError> {
         let _waiting = Waiting::new(&self.waiting);
         self.start().await
     }
 
     /// Before a sandbox. Pods that already have one come first, so that some finish early and few sandboxes sit idle.
-    pub async fn sandbox(&self) -> Result<Start<'_>, AcquireError> {
+    pub(crate) async fn sandbox(&self) -> Result<Start<'_>, AcquireError> {
         let mut waiting = self.waiting.subscribe();
         loop {
             // `self` owns the sender, so this cannot fail.
@@ -120,7 +120,7 @@ impl Limits {
         }
     }
 
-    pub async fn removal(&self) -> Result<SemaphorePermit<'_>, AcquireError> {
+    pub(crate) async fn removal(&self) -> Result<SemaphorePermit<'_>, AcquireError> {
         self.removals.acquire().await
     }
 }

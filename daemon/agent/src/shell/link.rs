@@ -10,13 +10,14 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// Makes a connection to the engine.
-pub type Connector = Arc<dyn Fn() -> BoxFuture<'static, Result<Arc<dyn Engine>, EngineError>> + Send + Sync>;
+pub(crate) type Connector =
+    Arc<dyn Fn() -> BoxFuture<'static, Result<Arc<dyn Engine>, EngineError>> + Send + Sync>;
 
 /// An engine restarts in about a second. The upper bound limits polling of one that is not installed.
 const FIRST_WAIT: Duration = Duration::from_millis(200);
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
-pub async fn link(
+pub(super) async fn link(
     connect: Connector,
     executor_for: impl Fn(Arc<dyn Engine>) -> Executor,
     reports: mpsc::Sender<Report>,

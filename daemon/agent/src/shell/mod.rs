@@ -40,10 +40,11 @@ mod work;
 mod workflow;
 mod writes;
 
-pub use link::Connector;
-pub use placeholders::holder;
-pub use question::{QUESTIONS_WAITING, Question};
-pub use state::{Inputs, Shell};
+pub(crate) use link::Connector;
+pub(crate) use placeholders::holder;
+pub(crate) use question::QUESTIONS_WAITING;
+pub(crate) use question::Question;
+pub(crate) use state::{Inputs, Shell};
 
 use reports::Report;
 use state::{Gate, Linked};
@@ -85,7 +86,7 @@ fn pass_on_panic(ended: Result<(), tokio::task::JoinError>) {
 }
 
 impl Shell {
-    pub async fn run(inputs: Inputs) {
+    pub(crate) async fn run(inputs: Inputs) {
         let (reports, mut reported) = mpsc::channel(REPORTS_WAITING);
         let mut questions_open = true;
         let mut shell = Self::new(inputs, reports);

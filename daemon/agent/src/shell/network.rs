@@ -47,7 +47,7 @@ impl Shell {
 }
 
 /// Merges the node's current resolver settings into the containers that are about to start.
-pub fn complete_resolvers(actions: &mut [Action], pod: &Pod, desktop: &Desktop) {
+pub(crate) fn complete_resolvers(actions: &mut [Action], pod: &Pod, desktop: &Desktop) {
     for action in actions {
         let spec: &mut ContainerSpec = match action {
             Action::StartSandbox { spec } if spec.network == Network::Own => spec,
@@ -148,7 +148,7 @@ impl Executor {
 }
 
 /// Stops the sandboxes in a subnet that the node has given up. Their pods continue in new ones.
-pub async fn follow_subnet(
+pub(crate) async fn follow_subnet(
     mut subnet: watch::Receiver<Option<Ipv4Addr>>,
     engine: watch::Receiver<Option<Arc<dyn Engine>>>,
     executor_for: impl Fn(Arc<dyn Engine>) -> Executor,

@@ -9,31 +9,31 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The label of a solo container: the [incarnation](crate::engine::Engine::incarnation) of the engine that started it.
-pub const INCARNATION: &str = "gaggle.dev/engine";
+pub(crate) const INCARNATION: &str = "gaggle.dev/engine";
 
 /// A placeholder's id is this and its container's name.
-pub const PLACEHOLDER: &str = "placeholder:";
+pub(crate) const PLACEHOLDER: &str = "placeholder:";
 
-pub fn is_solo(labels: &BTreeMap<String, String>) -> bool {
+pub(crate) fn is_solo(labels: &BTreeMap<String, String>) -> bool {
     labels.contains_key(INCARNATION)
 }
 
-pub fn is_placeholder(id: &str) -> bool {
+pub(crate) fn is_placeholder(id: &str) -> bool {
     id.starts_with(PLACEHOLDER)
 }
 
 /// The engine's name for the container that holds a sandbox's namespaces.
-pub fn holder(sandbox: &str) -> &str {
+pub(crate) fn holder(sandbox: &str) -> &str {
     sandbox.strip_prefix(PLACEHOLDER).unwrap_or(sandbox)
 }
 
-pub fn placeholder_of(container: &Observed) -> String {
+pub(crate) fn placeholder_of(container: &Observed) -> String {
     format!("{PLACEHOLDER}{}", container_name(&container.pod, &container.role, container.restart_count))
 }
 
 /// A fact that the engine cannot report later, saved as an empty file in the pod's directory.
 #[derive(Clone, Copy)]
-pub enum Mark {
+pub(crate) enum Mark {
     /// The container exited while the engine kept running.
     Ended,
     /// It was stopped from outside, lost its network, or never got it. If the pod goes on, it gets a real sandbox.
@@ -48,7 +48,7 @@ impl Mark {
         })
     }
 
-    pub fn set(self, pod_dir: &Path) {
+    pub(super) fn set(self, pod_dir: &Path) {
         // Without the directory the pod is gone.
         if let Err(error) = std::fs::write(self.path(pod_dir), [])
             && pod_dir.exists()
@@ -57,44 +57,44 @@ impl Mark {
         }
     }
 
-    pub fn is_set(self, pod_dir: &Path) -> bool {
+    pub(super) fn is_set(self, pod_dir: &Path) -> bool {
         self.path(pod_dir).exists()
     }
 }
 
 /// The placeholders for the present link to the engine.
 #[derive(Default)]
-pub struct Placeholders(Mutex<State>);
+pub(crate) struct Placeholders(Mutex<State>);
 
 #[derive(Default)]
-pub struct State {
+pub(crate) struct State {
     /// The engine's. `None` if this node cannot run solo pods.
     pub incarnation: Option<String>,
     /// By id. One whose container has yet to start has what that needs.
     pub all: BTreeMap<String, Option<Arc<Unstarted>>>,
 }
 
-pub struct Unstarted {
+pub(crate) struct Unstarted {
     pub id: String,
-    pub sandbox: ContainerSpec,
+    pub(crate) sandbox: ContainerSpec,
     pub incarnation: String,
-    pub _address: Reservation,
+    pub(crate) _address: Reservation,
 }
 
 impl Placeholders {
-    pub fn lock(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Removes a placeholder. `false` if the id is a real container's.
-    pub fn remove(&self, id: &str) -> bool {
+    pub(crate) fn remove(&self, id: &str) -> bool {
         self.lock().all.remove(id);
         is_placeholder(id)
     }
 }
 
 /// An address that no other sandbox gets while this exists.
-pub struct Reservation(pub Arc<dyn PodNetwork>, pub Ipv4Addr);
+pub(crate) struct Reservation(pub Arc<dyn PodNetwork>, pub Ipv4Addr);
 
 impl Drop for Reservation {
     fn drop(&mut self) {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-pub fn wanted(container: &Container) -> bool {
+pub(super) fn wanted(container: &Container) -> bool {
     container.startup_probe.is_some()
         || container.readiness_probe.is_some()
         || container.liveness_probe.is_some()
@@ -59,7 +59,7 @@ fn seconds(given: Option<i32>, default: u64) -> Duration {
 const PERIOD_S: u64 = 10;
 const TIMEOUT_S: u64 = 1;
 
-pub async fn watch(subject: Subject, started_at: Timestamp, reports: mpsc::Sender<Report>) {
+pub(super) async fn watch(subject: Subject, started_at: Timestamp, reports: mpsc::Sender<Report>) {
     let container = &subject.container;
     let age = Duration::try_from(Timestamp::now().duration_since(started_at)).unwrap_or_default();
     let mut startup = Run::new("Startup", container.startup_probe.as_ref(), age);

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 const EVERY: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 5_000 });
 
 /// Polls until the engine fails to respond, and reports that.
-pub async fn watch(engine: Arc<dyn Engine>, reports: mpsc::Sender<Report>) {
+pub(super) async fn watch(engine: Arc<dyn Engine>, reports: mpsc::Sender<Report>) {
     loop {
         ticks::tick(EVERY).await;
         if let Err(error) = engine.ping().await {

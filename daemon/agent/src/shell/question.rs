@@ -7,13 +7,13 @@ use gaggle_base::pods::{LogOptions, PodRef, Reach, Stdio, StreamError};
 use tokio::sync::oneshot;
 
 /// Capacity of the request queue.
-pub const QUESTIONS_WAITING: usize = 64;
+pub(crate) const QUESTIONS_WAITING: usize = 64;
 
 /// The reply channel of a request.
-pub type Answer<T> = oneshot::Sender<Result<T, StreamError>>;
+pub(super) type Answer<T> = oneshot::Sender<Result<T, StreamError>>;
 
 /// A request about a pod on this node.
-pub enum Question {
+pub(crate) enum Question {
     /// Resolves the container of a log request.
     Log { pod: PodRef, options: LogOptions, answer: Answer<LogTarget> },
     /// Resolves a running container for exec.

@@ -12,7 +12,7 @@ use k8s_openapi::jiff::Timestamp;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub enum Report {
+pub(crate) enum Report {
     /// The engine is connected, with this listing.
     Linked(Box<Listing>),
     Unreachable(EngineError),
@@ -114,7 +114,7 @@ pub enum Report {
     },
 }
 
-pub struct Listing {
+pub(crate) struct Listing {
     pub engine: Arc<dyn Engine>,
     pub facts: Facts,
     pub containers: Vec<Observed>,
@@ -125,7 +125,7 @@ pub struct Listing {
 
 /// Where an image came from, for the Events.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Source {
+pub(crate) enum Source {
     Registry,
     /// It was here. Holds why it did not come from the registry.
     Present(String),
@@ -136,7 +136,7 @@ pub enum Source {
 }
 
 #[derive(Debug)]
-pub enum TaskProgress {
+pub(crate) enum TaskProgress {
     Staged,
     Reported(String),
     TryAgain,
@@ -145,7 +145,7 @@ pub enum TaskProgress {
 }
 
 /// What the engine was asked to do with a container.
-pub enum Change {
+pub(crate) enum Change {
     Frozen(bool),
     Resized((String, u32), Box<ResourceRequirements>),
 }

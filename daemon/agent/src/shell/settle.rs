@@ -36,7 +36,7 @@ const PROPOSALS_AT_ONCE: usize = 64;
 
 impl Shell {
     /// Plans every dirty pod.
-    pub fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         // Without an engine the state is unknown, so no status is written.
         if self.linked.is_none() {
             return;
@@ -226,7 +226,7 @@ impl Shell {
     }
 
     /// Kills every at-most-once container here, regardless of its plan.
-    pub fn stop_singles(&mut self) {
+    pub(crate) fn stop_singles(&mut self) {
         let now = Timestamp::now();
         for uid in self.singles() {
             let Some(entry) = self.entries.get(&uid) else { continue };
@@ -445,7 +445,7 @@ impl Shell {
         self.proposals.push(proposal.boxed());
     }
 
-    pub fn proposed(&mut self, (uid, outcome): Outcome) {
+    pub(crate) fn proposed(&mut self, (uid, outcome): Outcome) {
         let uid = uid.as_str();
         let Some(entry) = self.entries.get_mut(uid) else { return };
         entry.flying = false;

@@ -19,7 +19,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// How a container gets its pod's namespaces.
-pub enum Namespaces {
+pub(crate) enum Namespaces {
     /// As planned.
     Join,
     /// It holds them itself.

@@ -35,11 +35,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// The loop's inputs.
-pub struct Inputs {
+pub(crate) struct Inputs {
     pub confinement: Confinement,
     pub owner: Owner,
     pub dir: PathBuf,
-    pub mounter: Arc<Mounter>,
+    pub(crate) mounter: Arc<Mounter>,
     pub dns: Vec<String>,
     pub dns_search: Vec<String>,
     pub api: Option<ApiPlace>,
@@ -53,18 +53,18 @@ pub struct Inputs {
     pub propose: Arc<dyn Propose>,
     pub peers: Arc<dyn ImagePeers>,
     pub builds: Arc<Builds>,
-    pub saver: Arc<Saver>,
+    pub(crate) saver: Arc<Saver>,
     pub seeds: Arc<Seeds>,
     pub connector: Connector,
     pub notes: mpsc::Sender<Note>,
-    pub questions: mpsc::Receiver<Question>,
+    pub(crate) questions: mpsc::Receiver<Question>,
     /// This node has left the cluster, so no pod is wanted.
     pub left: CancellationToken,
     /// See [`crate::Agent::identify`].
     pub peer: Arc<std::sync::OnceLock<String>>,
     pub loopback: watch::Receiver<gaggle_base::web::Loopback>,
     pub stop: CancellationToken,
-    pub engine_state: watch::Sender<EngineState>,
+    pub(crate) engine_state: watch::Sender<EngineState>,
     pub images: watch::Sender<Vec<String>>,
     pub engine: watch::Sender<Option<Arc<dyn Engine>>>,
     /// How many pods are bound here or have containers here.
@@ -72,39 +72,39 @@ pub struct Inputs {
 }
 
 /// A connected engine and the state tied to it.
-pub struct Linked {
+pub(crate) struct Linked {
     pub engine: Arc<dyn Engine>,
     pub events: BoxStream<'static, Result<EngineEvent, EngineError>>,
     pub pulls: Arc<Pulls>,
-    pub pulse: AbortHandle,
-    pub trial: AbortHandle,
+    pub(crate) pulse: AbortHandle,
+    pub(crate) trial: AbortHandle,
     pub copies: AbortHandle,
     /// It has run the trial container. Until then it gets no new pods.
     pub has_passed: bool,
 }
 
-pub type Outcome = (String, Result<Result<Applied, Refused>, Unavailable>);
+pub(super) type Outcome = (String, Result<Result<Applied, Refused>, Unavailable>);
 
-pub struct Shell {
+pub(crate) struct Shell {
     pub inputs: Inputs,
     /// On a confined node.
     pub gate: Option<Gate>,
     pub linked: Option<Linked>,
     /// `None` until the engine has first answered.
-    pub engine_run: Option<EngineRun>,
+    pub(crate) engine_run: Option<EngineRun>,
     /// By pod uid: pods bound here, and those that containers of ours belong to.
     pub entries: BTreeMap<String, Entry>,
     /// The entries that are or were at-most-once pods. Each turn of the loop checks these, not all the finished pods.
-    pub single_candidates: BTreeSet<String>,
+    pub(crate) single_candidates: BTreeSet<String>,
     /// Which pod a container belongs to.
-    pub pod_of: BTreeMap<String, String>,
+    pub(crate) pod_of: BTreeMap<String, String>,
     /// Containers that ran out of memory and have not ended yet.
-    pub out_of_memory: BTreeSet<String>,
+    pub(crate) out_of_memory: BTreeSet<String>,
     /// Containers that were killed externally, each with the task that waits for a possible OOM event.
     pub killed: BTreeMap<String, oneshot::Sender<()>>,
     pub images: ImageIndex,
     /// A listing of images is under way; `true`: another is wanted after it.
-    pub images_listing: Option<bool>,
+    pub(crate) images_listing: Option<bool>,
     /// By image and credentials: the starts that wait for it.
     pub awaited: BTreeMap<PullSpec, Vec<(String, String, u32)>>,
     /// By container, as `hooks`.
@@ -114,12 +114,12 @@ pub struct Shell {
     pub desktop: Desktop,
     pub dirty: BTreeSet<String>,
     pub seen: Option<Seen>,
-    pub swept: bool,
+    pub(crate) swept: bool,
     pub reports: mpsc::Sender<Report>,
     pub limits: Arc<Limits>,
-    pub placeholders: Arc<Placeholders>,
+    pub(crate) placeholders: Arc<Placeholders>,
     /// Exits of solo containers seen before their start was reported. They count only once that report arrives.
-    pub early_ends: BTreeMap<String, (i32, Timestamp)>,
+    pub(crate) early_ends: BTreeMap<String, (i32, Timestamp)>,
     pub proposals: FuturesUnordered<BoxFuture<'static, Outcome>>,
     pub tasks: JoinSet<()>,
     /// Of the files of pods that are gone. Each counts as a pod, so that a node that leaves waits for it.
@@ -131,37 +131,37 @@ pub struct Shell {
     pub looked_ms: u64,
     pub over: bool,
     pub had_singles: bool,
-    pub frozen_since: Option<Timestamp>,
-    pub is_halting: bool,
+    pub(crate) frozen_since: Option<Timestamp>,
+    pub(crate) is_halting: bool,
 }
 
 /// The result of a confirmation: when it was proposed, and its revision if it was committed.
-pub struct Confirmed {
+pub(crate) struct Confirmed {
     pub asked_ms: u64,
     pub revision: Option<Revision>,
 }
 
 #[derive(Clone, PartialEq)]
-pub struct Refusal {
+pub(crate) struct Refusal {
     pub message: String,
     pub since: Instant,
 }
 
-pub type Refusals = BTreeMap<PodId, Refusal>;
+pub(super) type Refusals = BTreeMap<PodId, Refusal>;
 
-pub struct Gate {
-    pub layouts: Layouts,
+pub(crate) struct Gate {
+    pub(crate) layouts: Layouts,
     pub refusals: Refusals,
     /// Those of them whose pods have nothing left on this node.
-    pub cleared: watch::Sender<Refusals>,
+    pub(crate) cleared: watch::Sender<Refusals>,
 }
 
 impl Gate {
-    pub fn new(layouts: Layouts) -> Self {
+    pub(crate) fn new(layouts: Layouts) -> Self {
         Self { layouts, refusals: Refusals::new(), cleared: watch::Sender::default() }
     }
 
-    pub fn cleared(&self) -> watch::Receiver<Refusals> {
+    pub(crate) fn cleared(&self) -> watch::Receiver<Refusals> {
         self.cleared.subscribe()
     }
 }

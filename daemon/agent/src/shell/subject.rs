@@ -10,10 +10,10 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 
 /// The Kubernetes version in the User-Agent of probes and hooks.
-pub const KUBERNETES: &str = "1.32";
+pub(crate) const KUBERNETES: &str = "1.32";
 
 #[derive(Clone)]
-pub struct Subject {
+pub(crate) struct Subject {
     pub engine: Arc<dyn Engine>,
     pub id: String,
     pub pod: PodId,
@@ -23,14 +23,14 @@ pub struct Subject {
 }
 
 /// A command's failure.
-pub struct Failed {
+pub(crate) struct Failed {
     pub why: String,
     pub output: String,
 }
 
 impl Subject {
     /// Runs a command in the container until it has ended.
-    pub async fn exec(&self, action: &ExecAction, within: Duration) -> Result<(), Failed> {
+    pub(crate) async fn exec(&self, action: &ExecAction, within: Duration) -> Result<(), Failed> {
         let command = action.command.clone().unwrap_or_default();
         match self.engine.exec(&self.id, &command, within).await {
             Ok(result) if result.code == 0 => Ok(()),
@@ -43,12 +43,12 @@ impl Subject {
     }
 
     /// An action's host, by default the pod's address.
-    pub fn host<'s>(&'s self, named: Option<&'s str>) -> &'s str {
+    pub(crate) fn host<'s>(&'s self, named: Option<&'s str>) -> &'s str {
         named.filter(|host| !host.is_empty()).unwrap_or(&self.address)
     }
 
     /// Resolves an action's port, given by number or by a container port's name.
-    pub fn port(&self, port: &IntOrString) -> Result<u16, String> {
+    pub(crate) fn port(&self, port: &IntOrString) -> Result<u16, String> {
         let number = match port {
             IntOrString::Int(number) => Some(*number),
             IntOrString::String(name) => {
@@ -66,7 +66,7 @@ impl Subject {
 }
 
 /// Opens a connection. Errors use Kubernetes' wording.
-pub async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
+pub(super) async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
     let said = |error: io::Error| match error.kind() {
         ErrorKind::ConnectionRefused => "connect: connection refused".to_owned(),
         ErrorKind::HostUnreachable => "connect: no route to host".to_owned(),
@@ -78,6 +78,6 @@ pub async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
 }
 
 /// `host:port`, also of IPv6.
-pub fn authority(host: &str, port: u16) -> String {
+pub(super) fn authority(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

@@ -22,11 +22,11 @@ use tokio::sync::{mpsc, oneshot};
 
 /// The dependencies of the tasks that execute plans.
 #[derive(Clone)]
-pub struct Executor {
+pub(super) struct Executor {
     pub engine: Arc<dyn Engine>,
     /// The agent's.
     pub dir: PathBuf,
-    pub placeholders: Arc<Placeholders>,
+    pub(crate) placeholders: Arc<Placeholders>,
     pub owner: Owner,
     pub reports: mpsc::Sender<Report>,
     pub limits: Arc<Limits>,
@@ -64,7 +64,7 @@ impl Executor {
     }
 
     /// Does a pod's actions one after the other. `solo` names its container if that needs no sandbox.
-    pub async fn perform(
+    pub(super) async fn perform(
         self,
         pod: PodId,
         solo: Option<String>,
@@ -209,7 +209,12 @@ impl Executor {
     }
 
     /// Stops a container, and kills it after the grace period. Returns when that is done.
-    pub async fn stop(self, id: String, grace: Duration, pre_stop: Option<(Subject, Box<LifecycleHandler>)>) {
+    pub(super) async fn stop(
+        self,
+        id: String,
+        grace: Duration,
+        pre_stop: Option<(Subject, Box<LifecycleHandler>)>,
+    ) {
         let mut left = grace;
         if let Some((subject, hook)) = pre_stop.filter(|_| !grace.is_zero()) {
             let begun = tokio::time::Instant::now();
@@ -228,7 +233,7 @@ impl Executor {
 
     /// [`Executor::conclude`] for a container that runs to completion. A stopping engine closes its socket before it stops
     /// containers, but may still emit their exits. Their cause is determined when it is back.
-    pub async fn conclude_work(
+    pub(crate) async fn conclude_work(
         self,
         observed: Observed,
         exit: Exit,
@@ -242,7 +247,7 @@ impl Executor {
     }
 
     /// Inspects a container's exit: a possible OOM kill, and the termination message.
-    pub async fn conclude(
+    pub(crate) async fn conclude(
         self,
         observed: Observed,
         mut exit: Exit,
@@ -268,7 +273,7 @@ impl Executor {
         matches!(found, Ok(Found { state: RunState::Exited(Exit { oom_killed: true, .. }), .. }))
     }
 
-    pub async fn last_words(&self, observed: &Observed, exit: &Exit, dir: PathBuf) -> String {
+    pub(crate) async fn last_words(&self, observed: &Observed, exit: &Exit, dir: PathBuf) -> String {
         let Role::Container(name) = &observed.role else { return String::new() };
         let file = MessageFile::of(&dir, name, observed.restart_count);
         let left = tokio::task::spawn_blocking(move || files::message(&file)).await.unwrap_or_default();

@@ -32,7 +32,7 @@ pub struct ApiPlace {
 }
 
 /// The API's address as seen from the pod; `None` if it is unreachable.
-pub fn address(context: &Context) -> Option<SocketAddr> {
+pub(super) fn address(context: &Context) -> Option<SocketAddr> {
     let ApiPlace { listens, .. } = context.desktop.api.as_ref()?;
     let own_network = context.pod.spec.as_ref().is_none_or(|spec| spec.host_network != Some(true));
     let ip = match listens.ip() {
@@ -46,7 +46,7 @@ pub fn address(context: &Context) -> Option<SocketAddr> {
 }
 
 /// The variables by which programs find the API.
-pub fn variables(context: &Context) -> Vec<(String, String)> {
+pub(super) fn variables(context: &Context) -> Vec<(String, String)> {
     let Some(address) = address(context) else { return Vec::new() };
     let (host, port) = (address.ip().to_string(), address.port());
     let own = |name: &str, value: String| (name.to_owned(), value);
@@ -63,7 +63,7 @@ pub fn variables(context: &Context) -> Vec<(String, String)> {
 }
 
 /// `NAME:ADDRESS` for the names of the API.
-pub fn hosts(context: &Context) -> Vec<String> {
+pub(super) fn hosts(context: &Context) -> Vec<String> {
     let ip = address(context).map(|address| address.ip());
     ip.into_iter().flat_map(|ip| NAMES.map(|name| format!("{name}:{ip}"))).collect()
 }
@@ -73,7 +73,7 @@ fn account(context: &Context) -> Option<Arc<ServiceAccount>> {
 }
 
 /// A token for the pod, as a file of a volume.
-pub fn token_file(
+pub(crate) fn token_file(
     context: &Context,
     path: PathBuf,
     audience: Option<&str>,
@@ -107,7 +107,7 @@ pub fn token_file(
 
 /// The token volume for containers that need one but declare none: they were added later, or their pod predates this build or its
 /// namespace's objects. Other pods get the volume at creation ([`gaggle_sched::admission`]).
-pub fn volume(context: &Context) -> Result<Option<Volume>, SpecError> {
+pub(super) fn volume(context: &Context) -> Result<Option<Volume>, SpecError> {
     let Some(api) = &context.desktop.api else { return Ok(None) };
     if all_containers(context.spec()?).all(|container| has_own(&container)) {
         return Ok(None);
@@ -137,7 +137,7 @@ fn has_own(container: &Container) -> bool {
 }
 
 /// The token volume's mount, unless the container has its own there.
-pub fn mount(container: &Container, volumes: &[Volume]) -> Option<Mount> {
+pub(super) fn mount(container: &Container, volumes: &[Volume]) -> Option<Mount> {
     let volume = volumes.iter().find(|volume| volume.name == VOLUME).filter(|_| !has_own(container))?;
     let Source::Files { dir, .. } = &volume.source else { return None };
     Some(Mount::Bind {

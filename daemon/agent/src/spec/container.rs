@@ -25,10 +25,10 @@ impl MessageFile {
 /// What to prepare or check before a container is created, besides the pod's volumes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Needs {
-    pub sub_paths: Vec<SubPath>,
+    pub(crate) sub_paths: Vec<SubPath>,
     pub message: MessageFile,
     /// `None` if the image's user is irrelevant.
-    pub image_user: Option<ImageUser>,
+    pub(crate) image_user: Option<ImageUser>,
 }
 
 /// What to create for a container in the sandbox `sandbox_id`, and what it needs.
@@ -150,7 +150,7 @@ fn secure(spec: &mut ContainerSpec, pod: Option<&PodSecurityContext>, container:
 }
 
 /// The containers that may run at the same time as the main ones. The pod's ports are theirs.
-pub fn lasting(pod: &k8s_openapi::api::core::v1::PodSpec) -> impl Iterator<Item = &Container> {
+pub(crate) fn lasting(pod: &k8s_openapi::api::core::v1::PodSpec) -> impl Iterator<Item = &Container> {
     let sidecars = pod.init_containers.iter().flatten().filter(|container| is_sidecar(container));
     pod.containers.iter().chain(sidecars)
 }

@@ -13,7 +13,7 @@ const PROGRAM_BYTES: usize = 6 << 20;
 
 /// Variables in the order in which they were first named; a later one of the same name replaces the value.
 #[derive(Default)]
-pub struct Environment {
+pub(super) struct Environment {
     order: Vec<String>,
     values: BTreeMap<String, String>,
     /// The total size of all values and expansions.
@@ -39,18 +39,18 @@ impl Environment {
     }
 
     /// `NAME=value`, as an engine takes them.
-    pub fn pairs(&self) -> Vec<String> {
+    pub(crate) fn pairs(&self) -> Vec<String> {
         self.order.iter().map(|name| format!("{name}={}", self.values[name])).collect()
     }
 
     /// Replaces `$(NAME)` by its value and `$$` by `$`. Unknown references stay unchanged. (Kubernetes, "Define Dependent
     /// Environment Variables".)
-    pub fn expand(&self, text: &str) -> Result<String, SpecError> {
+    pub(crate) fn expand(&self, text: &str) -> Result<String, SpecError> {
         self.expand_noting(text, |_| {})
     }
 
     /// The same, but every referenced variable is required.
-    pub fn expand_all(&self, text: &str) -> Result<String, SpecError> {
+    pub(crate) fn expand_all(&self, text: &str) -> Result<String, SpecError> {
         let mut missing = BTreeSet::new();
         let expanded = self.expand_noting(text, |name| _ = missing.insert(name.to_owned()))?;
         if missing.is_empty() {
@@ -95,7 +95,7 @@ impl Environment {
     }
 }
 
-pub fn environment(context: &Context, container: &Container) -> Result<Environment, SpecError> {
+pub(super) fn environment(context: &Context, container: &Container) -> Result<Environment, SpecError> {
     let mut environment = Environment::default();
     for (name, value) in services::variables(context).into_iter().chain(account::variables(context)) {
         environment.set(name, value);
@@ -176,7 +176,7 @@ fn present(
     Ok(value)
 }
 
-pub fn config_map(
+pub(crate) fn config_map(
     context: &Context,
     name: &str,
     optional: Option<bool>,
@@ -188,7 +188,7 @@ pub fn config_map(
     Ok(found)
 }
 
-pub fn secret(
+pub(super) fn secret(
     context: &Context,
     name: &str,
     optional: Option<bool>,
@@ -201,7 +201,7 @@ pub fn secret(
 }
 
 /// A field of the pod as the downward API names it.
-pub fn field_value(context: &Context, path: &str) -> Result<String, SpecError> {
+pub(crate) fn field_value(context: &Context, path: &str) -> Result<String, SpecError> {
     let metadata = &context.pod.metadata;
     let subscript = |field: &str| {
         let key = path.strip_prefix(field)?.strip_prefix("['")?.strip_suffix("']")?;

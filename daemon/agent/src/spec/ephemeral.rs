@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::{Container, EphemeralContainer, PodSpec};
 use std::borrow::Cow;
 
 /// Converts an ephemeral container, omitting the fields that it cannot have.
-pub fn as_container(ephemeral: &EphemeralContainer) -> Container {
+pub(crate) fn as_container(ephemeral: &EphemeralContainer) -> Container {
     let ephemeral = ephemeral.clone();
     Container {
         args: ephemeral.args,
@@ -27,14 +27,14 @@ pub fn as_container(ephemeral: &EphemeralContainer) -> Container {
 }
 
 /// All containers of a pod, of any kind.
-pub fn all_containers(spec: &PodSpec) -> impl Iterator<Item = Cow<'_, Container>> {
+pub(crate) fn all_containers(spec: &PodSpec) -> impl Iterator<Item = Cow<'_, Container>> {
     let declared = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let ephemeral = spec.ephemeral_containers.iter().flatten().map(as_container);
     declared.map(Cow::Borrowed).chain(ephemeral.map(Cow::Owned))
 }
 
 /// The container of this name, of any kind.
-pub fn find_container<'s>(spec: &'s PodSpec, name: &str) -> Option<Cow<'s, Container>> {
+pub(crate) fn find_container<'s>(spec: &'s PodSpec, name: &str) -> Option<Cow<'s, Container>> {
     all_containers(spec).find(|container| container.name == name)
 }
 
@@ -42,11 +42,11 @@ fn find<'s>(spec: &'s PodSpec, name: &str) -> Option<&'s EphemeralContainer> {
     spec.ephemeral_containers.iter().flatten().find(|ephemeral| ephemeral.name == name)
 }
 
-pub fn is_ephemeral(spec: &PodSpec, name: &str) -> bool {
+pub(crate) fn is_ephemeral(spec: &PodSpec, name: &str) -> bool {
     find(spec, name).is_some()
 }
 
 /// The container whose PID namespace an ephemeral one joins.
-pub fn process_target<'s>(spec: &'s PodSpec, name: &str) -> Option<&'s str> {
+pub(crate) fn process_target<'s>(spec: &'s PodSpec, name: &str) -> Option<&'s str> {
     find(spec, name)?.target_container_name.as_deref().filter(|target| !target.is_empty())
 }

@@ -125,7 +125,7 @@ impl Keyring {
 }
 
 /// The registry that an image's name leads to, and the repository there, without tag and digest.
-pub fn place_of(image: &str) -> (String, String) {
+pub(crate) fn place_of(image: &str) -> (String, String) {
     let name = image.split('@').next().unwrap_or_default();
     let name = match name.rsplit_once(':') {
         Some((name, tag)) if !tag.contains('/') => name,

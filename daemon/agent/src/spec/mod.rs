@@ -20,15 +20,15 @@ mod volumes;
 
 pub use account::{ApiPlace, TokenSpec};
 pub use container::{MessageFile, Needs, container};
-pub use ephemeral::{all_containers, as_container, find_container, is_ephemeral, process_target};
-pub use keyring::{PullSpec, place_of};
+pub(crate) use ephemeral::{all_containers, as_container, find_container, is_ephemeral, process_target};
+pub use keyring::PullSpec;
+pub(crate) use keyring::place_of;
 pub(crate) use options::refusal;
 pub(crate) use resources::apply as apply_resources;
-pub use resources::qos_class;
-pub use sandbox::sandbox;
-pub use volumes::{
-    Content, File, Filling, Source, SubPath, VOLUMES, Volume, is_volume_of, present_volumes, volumes,
-};
+pub(crate) use resources::qos_class;
+pub(crate) use sandbox::sandbox;
+pub use volumes::{Content, File, Source, SubPath, VOLUMES, Volume, volumes};
+pub(crate) use volumes::{Filling, is_volume_of, present_volumes};
 
 use super::identity::Owner;
 use gaggle_sched::state::Store;
@@ -86,7 +86,7 @@ impl<'a> Context<'a> {
 }
 
 /// Whether an init container goes on running beside the others.
-pub fn is_sidecar(container: &Container) -> bool {
+pub(crate) fn is_sidecar(container: &Container) -> bool {
     container.restart_policy.as_deref() == Some("Always")
 }
 

@@ -11,7 +11,7 @@ const MAX_NAMESERVERS: usize = 3;
 
 /// Sets the resolver. Docker uses a given list as is and copies an empty one from the node, so `dnsConfig` is merged here with
 /// the cluster's or the node's settings.
-pub fn set_resolver(spec: &mut ContainerSpec, pod: &Pod, desktop: &Desktop, host: &Resolver) {
+pub(crate) fn set_resolver(spec: &mut ContainerSpec, pod: &Pod, desktop: &Desktop, host: &Resolver) {
     let Some(pod_spec) = &pod.spec else { return };
     let on_host = pod_spec.host_network == Some(true);
     let policy = pod_spec.dns_policy.as_deref().unwrap_or("ClusterFirst");
@@ -55,13 +55,13 @@ pub fn set_resolver(spec: &mut ContainerSpec, pod: &Pod, desktop: &Desktop, host
 }
 
 /// `hostAliases` as `NAME:ADDRESS`.
-pub fn aliases(pod: &PodSpec) -> impl Iterator<Item = String> {
+pub(crate) fn aliases(pod: &PodSpec) -> impl Iterator<Item = String> {
     let aliases = pod.host_aliases.iter().flatten();
     aliases.flat_map(|alias| alias.hostnames.iter().flatten().map(|name| format!("{name}:{}", alias.ip)))
 }
 
 /// The full name of a pod with a `subdomain`.
-pub fn full_name(pod: &PodSpec, namespace: &str, hostname: &str) -> Option<String> {
+pub(crate) fn full_name(pod: &PodSpec, namespace: &str, hostname: &str) -> Option<String> {
     let subdomain = pod.subdomain.as_deref().filter(|name| !name.is_empty())?;
     Some(format!("{hostname}.{subdomain}.{namespace}.svc.{CLUSTER_DOMAIN}"))
 }

@@ -10,17 +10,17 @@ use k8s_openapi::api::core::v1::{NFSVolumeSource, PersistentVolume, Pod, Volume}
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Persistent {
+pub(crate) struct Persistent {
     /// The volume's name in the pod.
     pub name: String,
-    pub backing: Backing,
+    pub(crate) backing: Backing,
     pub read_only: bool,
     /// Another namespace shares it.
-    pub is_foreign: bool,
+    pub(crate) is_foreign: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Backing {
+pub(crate) enum Backing {
     /// `kind` is `hostPath.type`.
     HostPath {
         path: PathBuf,
@@ -39,7 +39,7 @@ pub enum Backing {
 }
 
 /// Resolves a pod's volume; `None` if it is not persistent.
-pub fn resolve(store: &Store, pod: &Pod, volume: &Volume) -> Result<Option<Persistent>, SpecError> {
+pub(crate) fn resolve(store: &Store, pod: &Pod, volume: &Volume) -> Result<Option<Persistent>, SpecError> {
     let name = volume.name.clone();
     if let Some(source) = &volume.nfs {
         let backing = Backing::Nfs { source: source.clone(), options: Vec::new() };
@@ -88,7 +88,7 @@ pub(super) fn allowed_directory(
 }
 
 /// Every persistent volume of a pod.
-pub fn all(store: &Store, pod: &Pod) -> Result<Vec<Persistent>, SpecError> {
+pub(crate) fn all(store: &Store, pod: &Pod) -> Result<Vec<Persistent>, SpecError> {
     claims::pod_volumes(pod).filter_map(|volume| resolve(store, pod, volume).transpose()).collect()
 }
 

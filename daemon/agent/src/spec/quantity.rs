@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 /// The quantity in units of `1/scale`, rounded up; `None` if it is not one or does not fit.
 ///
 /// `scaled("250m", 1000)` is 250, `scaled("1Ki", 1)` is 1024.
-pub fn scaled(quantity: &Quantity, scale: i64) -> Option<i64> {
+pub(super) fn scaled(quantity: &Quantity, scale: i64) -> Option<i64> {
     let billionths = nanos(quantity.0.trim()).ok()?.checked_mul(scale.into())?;
     i64::try_from(u128::try_from(billionths).ok()?.div_ceil(1_000_000_000)).ok()
 }

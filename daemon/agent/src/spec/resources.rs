@@ -30,7 +30,7 @@ fn request(container: &Container, resource: &str) -> Option<Quantity> {
     requests.and_then(|requests| requests.get(resource)).cloned().or_else(|| limit(container, resource))
 }
 
-pub fn apply(context: &Context, container: &Container, spec: &mut ContainerSpec) {
+pub(crate) fn apply(context: &Context, container: &Container, spec: &mut ContainerSpec) {
     let requested = request(container, "cpu").and_then(|cpu| scaled(&cpu, MILLI)).unwrap_or_default();
     spec.cpu_shares = Some((requested.saturating_mul(SHARES_PER_CORE) / MILLI).max(LEAST_SHARES));
     let of_pod = context.pod.spec.as_ref().and_then(|pod| pod.resources.as_ref()?.limits.as_ref());
@@ -63,7 +63,7 @@ fn oom_score(context: &Context, container: &Container) -> Option<i64> {
 }
 
 /// Kubernetes' quality of service class of a pod.
-pub fn qos_class(pod: &Pod) -> &'static str {
+pub(crate) fn qos_class(pod: &Pod) -> &'static str {
     let Some(spec) = &pod.spec else { return "BestEffort" };
     let containers = || spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let amount = |quantity: Option<Quantity>| quantity.and_then(|q| scaled(&q, MILLI)).filter(|n| *n > 0);
@@ -93,7 +93,7 @@ fn allocatable(context: &Context, resource: &str) -> i64 {
 }
 
 /// A container's request or limit for the downward API. An unset limit is the node's size.
-pub fn resource_field(
+pub(crate) fn resource_field(
     context: &Context,
     container: &Container,
     field: &ResourceFieldSelector,

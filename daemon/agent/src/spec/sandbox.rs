@@ -13,7 +13,7 @@ const HOSTNAME_LENGTH: usize = 63;
 /// The longest that the kernel takes.
 const KERNEL_NAME_LENGTH: usize = 64;
 
-pub fn sandbox(context: &Context, restart_count: u32) -> Result<ContainerSpec, SpecError> {
+pub(crate) fn sandbox(context: &Context, restart_count: u32) -> Result<ContainerSpec, SpecError> {
     let pod = context.spec()?;
     let id = PodId::of(context.pod);
     let host_network = pod.host_network == Some(true);

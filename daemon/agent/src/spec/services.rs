@@ -4,7 +4,7 @@ use super::Context;
 use k8s_openapi::api::core::v1::Service;
 use std::net::Ipv4Addr;
 
-pub fn variables(context: &Context) -> Vec<(String, String)> {
+pub(super) fn variables(context: &Context) -> Vec<(String, String)> {
     let is_wanted = context.pod.spec.as_ref().is_none_or(|spec| spec.enable_service_links != Some(false));
     let mut variables = Vec::new();
     // A pod without the cluster's DNS cannot reach Services either.

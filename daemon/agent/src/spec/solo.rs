@@ -9,7 +9,7 @@ use std::path::Path;
 const GATE: &str = "/dev/.gaggle-gate";
 
 /// The engine's name for the container of a solo pod.
-pub fn container(pod: &Pod) -> Option<String> {
+pub(crate) fn container(pod: &Pod) -> Option<String> {
     let spec = pod.spec.as_ref()?;
     let [container] = spec.containers.as_slice() else { return None };
     let mut mounts = container.volume_mounts.iter().flatten();
@@ -37,7 +37,12 @@ fn needs_direct_start(security: &SecurityContext) -> bool {
 }
 
 /// Gives a container the namespaces that it would have joined, and starts its command through the gate.
-pub fn absorb(container: &mut ContainerSpec, sandbox: &ContainerSpec, gate: &Path, message_file: &Path) {
+pub(crate) fn absorb(
+    container: &mut ContainerSpec,
+    sandbox: &ContainerSpec,
+    gate: &Path,
+    message_file: &Path,
+) {
     container.network = Network::Own;
     container.ipc.clone_from(&sandbox.ipc);
     container.hostname.clone_from(&sandbox.hostname);
@@ -57,7 +62,7 @@ pub fn absorb(container: &mut ContainerSpec, sandbox: &ContainerSpec, gate: &Pat
 }
 
 /// Whether a container's termination message is the gate's report that its command could not be executed.
-pub fn is_exec_failure(code: i32, message: &str) -> bool {
+pub(crate) fn is_exec_failure(code: i32, message: &str) -> bool {
     matches!(code, 126 | 127) && message.starts_with("exec: \"")
 }
 

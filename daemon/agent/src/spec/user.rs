@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{Container, PodSecurityContext, SecurityContext}
 
 /// The settings to apply to the image's user, when the pod specifies none.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ImageUser {
+pub(crate) struct ImageUser {
     non_root: bool,
     group: Option<i64>,
     /// For messages.
@@ -15,7 +15,7 @@ pub struct ImageUser {
 
 impl ImageUser {
     /// The container's user in the engine's format; `None` keeps the image's. `user` is the image's `USER`, empty for root.
-    pub fn settle(&self, user: &str) -> Result<Option<String>, SpecError> {
+    pub(crate) fn settle(&self, user: &str) -> Result<Option<String>, SpecError> {
         let user = user.split(':').next().unwrap_or_default();
         let uid = if user.is_empty() { Some(0) } else { user.parse::<i64>().ok() };
         let whose = &self.whose;
@@ -37,7 +37,7 @@ impl ImageUser {
 }
 
 /// The user that the pod specifies, in the engine's format, and what still depends on the image.
-pub fn run_as(
+pub(crate) fn run_as(
     id: &PodId,
     pod: Option<&PodSecurityContext>,
     container: &Container,

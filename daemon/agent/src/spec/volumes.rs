@@ -31,7 +31,7 @@ pub struct Volume {
     /// The group that owns it (`fsGroup`).
     pub group: Option<u32>,
     /// Missing sources are tolerated (`optional`).
-    pub optional: bool,
+    pub(crate) optional: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -59,7 +59,7 @@ pub struct SubPath {
     /// The path in the container, which identifies the mount.
     pub target: String,
     /// The volume is not the pod's to change, so a missing directory is not created.
-    pub must_exist: bool,
+    pub(crate) must_exist: bool,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -109,13 +109,13 @@ impl fmt::Debug for File {
 }
 
 /// An `emptyDir` with `medium: Memory`.
-pub struct MemoryVolume {
+pub(crate) struct MemoryVolume {
     pub name: String,
     pub engine_name: String,
     pub size_bytes: Option<u64>,
 }
 
-pub fn memory_volumes(pod: &Pod) -> Vec<MemoryVolume> {
+pub(crate) fn memory_volumes(pod: &Pod) -> Vec<MemoryVolume> {
     let uid = pod.metadata.uid.as_deref().unwrap_or_default();
     let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     volumes
@@ -155,13 +155,13 @@ pub(super) fn absolute(path: &str) -> String {
 
 /// What volumes are filled from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Filling {
+pub(crate) enum Filling {
     ConfigMap,
     Secret,
 }
 
 /// Whether a volume of the pod is filled from the ConfigMap or Secret of this name.
-pub fn is_volume_of(pod: &Pod, filling: Filling, name: &str) -> bool {
+pub(crate) fn is_volume_of(pod: &Pod, filling: Filling, name: &str) -> bool {
     let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     volumes.into_iter().any(|volume| {
         let projected = volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten());
@@ -186,7 +186,7 @@ pub fn volumes(context: &Context) -> Result<Vec<Volume>, SpecError> {
 }
 
 /// The volumes that can be resolved now. A source deleted since the pod started must not affect the others, such as its tokens.
-pub fn present_volumes(context: &Context) -> Vec<Volume> {
+pub(crate) fn present_volumes(context: &Context) -> Vec<Volume> {
     let named = context.pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let mut volumes: Vec<_> = named.filter_map(|volume| named_volume(context, volume).ok()).collect();
     volumes.extend(account::volume(context).ok().flatten());
@@ -261,7 +261,7 @@ fn is_optional(volume: &k8s_openapi::api::core::v1::Volume) -> bool {
 }
 
 /// A container's mount of a volume, or of its sub-path.
-pub fn mount(
+pub(super) fn mount(
     volume: &Volume,
     wanted: &VolumeMount,
     sub_path: Option<&str>,

@@ -15,10 +15,10 @@ use std::time::Duration;
 /// Generous: the machine may be busy. Nothing waits for it unless something is broken.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-pub const NODE: &str = "ada";
+pub(super) const NODE: &str = "ada";
 
 #[derive(Clone, Default)]
-pub struct Group {
+pub(super) struct Group {
     pub view: View,
     away: Arc<AtomicBool>,
     /// While set, the leader takes no transaction.
@@ -48,7 +48,7 @@ impl Propose for Group {
 }
 
 impl Group {
-    pub fn dependencies(
+    pub(super) fn dependencies(
         &self,
         current: tokio::sync::watch::Receiver<bool>,
         heard: tokio::sync::watch::Receiver<u64>,
@@ -67,18 +67,18 @@ impl Group {
     }
 
     /// Without a quorum proposals fail.
-    pub fn set_away(&self, away: bool) {
+    pub(crate) fn set_away(&self, away: bool) {
         self.away.store(away, Ordering::SeqCst);
     }
 
-    pub fn put(&self, kind: &str, namespace: &str, name: &str, value: Value) {
+    pub(super) fn put(&self, kind: &str, namespace: &str, name: &str, value: Value) {
         let key = Key::new(gaggle_sched::state::Resource::new("", kind), namespace, name);
         let write = Write::Put { key, value, expect: Expect::Any, intent: None };
         self.view.write(|store| store.apply(&write.into())).unwrap();
     }
 
     /// A pod bound to this node, with a uid of its own.
-    pub fn pod(&self, name: &str, spec: Value) -> PodRef {
+    pub(super) fn pod(&self, name: &str, spec: Value) -> PodRef {
         let unique = self.uids.fetch_add(1, Ordering::SeqCst);
         let uid = format!("{unique:04x}{}-{name}", std::process::id());
         let mut spec = spec;
@@ -94,14 +94,14 @@ impl Group {
         PodRef { namespace: "default".into(), name: name.into(), uid, node: NODE.into() }
     }
 
-    pub fn change(&self, name: &str, change: impl FnOnce(&mut Value)) {
+    pub(super) fn change(&self, name: &str, change: impl FnOnce(&mut Value)) {
         let key = Key::of::<Pod>("default", name);
         let mut value = self.view.read(|store| store.get(&key).unwrap().value().clone());
         change(&mut value);
         self.put("pods", "default", name, value);
     }
 
-    pub fn delete(&self, name: &str, grace_s: i64) {
+    pub(super) fn delete(&self, name: &str, grace_s: i64) {
         self.change(name, |pod| {
             pod["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
             pod["metadata"]["deletionGracePeriodSeconds"] = json!(grace_s);
@@ -109,18 +109,18 @@ impl Group {
     }
 
     /// Removes the object at once, as `kubectl delete --force` does.
-    pub fn vanish(&self, name: &str) {
+    pub(crate) fn vanish(&self, name: &str) {
         let write =
             Write::Delete { key: Key::of::<Pod>("default", name), expect: Expect::Present, intent: None };
         self.view.write(|store| store.apply(&write.into())).unwrap();
     }
 
-    pub fn object(&self, name: &str) -> Option<Arc<Object>> {
+    pub(super) fn object(&self, name: &str) -> Option<Arc<Object>> {
         self.view.read(|store| store.get(&Key::of::<Pod>("default", name)).cloned())
     }
 
     /// Waits until the pod's status is as wanted and returns it.
-    pub async fn until(&self, name: &str, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
+    pub(super) async fn until(&self, name: &str, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         let mut revision = self.view.subscribe();
         let wait = async {
             loop {
@@ -138,18 +138,18 @@ impl Group {
         }
     }
 
-    pub async fn until_phase(&self, name: &str, phase: &str) -> Value {
+    pub(crate) async fn until_phase(&self, name: &str, phase: &str) -> Value {
         self.until(name, phase, |status| status["phase"] == phase).await
     }
 
-    pub async fn until_gone(&self, name: &str) {
+    pub(crate) async fn until_gone(&self, name: &str) {
         self.until(name, "gone", Value::is_null).await;
     }
 }
 
 /// Other desktops that have nothing.
 /// Signs nothing.
-pub struct NoTokens;
+pub(crate) struct NoTokens;
 
 impl PodTokens for NoTokens {
     fn sign(&self, _: &TokenSpec) -> String {
@@ -157,7 +157,7 @@ impl PodTokens for NoTokens {
     }
 }
 
-pub struct NoPeers;
+pub(crate) struct NoPeers;
 
 #[async_trait::async_trait]
 impl ImagePeers for NoPeers {
@@ -172,12 +172,12 @@ impl ImagePeers for NoPeers {
 }
 
 /// The archive of the only holder, unless that was tried.
-pub fn once(tried: &[String], bytes: ByteStream) -> Option<ImageArchive> {
+pub(super) fn once(tried: &[String], bytes: ByteStream) -> Option<ImageArchive> {
     tried.is_empty().then(|| ImageArchive { node: "bob".into(), offer: ImageOffer::default(), bytes })
 }
 
 /// An unconfined agent without caps.
-pub fn config(cluster: &str, dir: &std::path::Path) -> AgentConfig {
+pub(super) fn config(cluster: &str, dir: &std::path::Path) -> AgentConfig {
     AgentConfig {
         node: NODE.into(),
         cluster: cluster.into(),
@@ -193,12 +193,12 @@ pub fn config(cluster: &str, dir: &std::path::Path) -> AgentConfig {
     }
 }
 
-pub async fn log_of(agent: &Agent, pod: &PodRef, options: LogOptions) -> String {
+pub(crate) async fn log_of(agent: &Agent, pod: &PodRef, options: LogOptions) -> String {
     let parts: Vec<Vec<u8>> = agent.logs(pod, &options).await.unwrap().try_collect().await.unwrap();
     String::from_utf8(parts.concat()).unwrap()
 }
 
-pub async fn within<T>(what: &str, wait: impl Future<Output = T>) -> T {
+pub(super) async fn within<T>(what: &str, wait: impl Future<Output = T>) -> T {
     match tokio::time::timeout(DEADLINE, wait).await {
         Ok(done) => done,
         Err(_) => panic!("waited too long for {what}"),

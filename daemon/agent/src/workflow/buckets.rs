@@ -19,7 +19,7 @@ use tokio::io::AsyncSeekExt;
 const MAX_FILES: usize = 100_000;
 
 /// Saves the object at the location's key as the file `to`, or the objects under that key as the directory `to`.
-pub async fn download(location: &Location, stores: &Stores, to: &Path) -> io::Result<()> {
+pub(super) async fn download(location: &Location, stores: &Stores, to: &Path) -> io::Result<()> {
     let work = async {
         let bucket = stores.bucket(location)?;
         let key = location.key().trim_matches('/');
@@ -60,7 +60,7 @@ pub async fn download(location: &Location, stores: &Stores, to: &Path) -> io::Re
 }
 
 /// Uploads the tar archive of an output. It is saved in `pod_dir` first, so that every size is known.
-pub async fn upload(
+pub(crate) async fn upload(
     output: &Artifact,
     location: &Location,
     stores: &Stores,

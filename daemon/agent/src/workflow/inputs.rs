@@ -15,7 +15,7 @@ use std::io::{self, BufReader, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-pub async fn stage(inputs: &[Artifact], stores: &Stores, pod_dir: &Path) -> Result<(), ArtifactError> {
+pub(crate) async fn stage(inputs: &[Artifact], stores: &Stores, pod_dir: &Path) -> Result<(), ArtifactError> {
     let (volume, work) = (pod_dir.join(VOLUMES).join(INPUTS_VOLUME), pod_dir.join("staging"));
     if tokio::fs::try_exists(&volume).await? {
         return Ok(());

@@ -12,7 +12,7 @@ use std::io::{self, BufReader};
 use std::path::{Component, Path};
 
 /// Makes `to` the input's file or directory.
-pub async fn assemble(input: &Artifact, stores: &Stores, to: &Path) -> Result<(), ArtifactError> {
+pub(crate) async fn assemble(input: &Artifact, stores: &Stores, to: &Path) -> Result<(), ArtifactError> {
     let nodes: Vec<_> = stores
         .view
         .read(|store| store.list(&NODES, Some(&stores.namespace)).map(|(_, node)| node.clone()).collect());

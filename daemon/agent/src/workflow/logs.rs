@@ -16,7 +16,7 @@ const BLOCK_BYTES: u64 = 512;
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// A tar archive with the file `CONTAINER.log`.
-pub async fn archive(
+pub(super) async fn archive(
     engine: &dyn Engine,
     id: &str,
     container: &str,
@@ -43,7 +43,7 @@ pub async fn archive(
 }
 
 /// The end of standard output.
-pub async fn result(engine: &dyn Engine, id: &str) -> Result<Vec<u8>, ArtifactError> {
+pub(super) async fn result(engine: &dyn Engine, id: &str) -> Result<Vec<u8>, ArtifactError> {
     let mut log = engine.stdout(id);
     let mut tail = VecDeque::new();
     while let Some(part) = log.try_next().await? {

@@ -7,8 +7,6 @@ mod logs;
 pub(crate) mod outputs;
 pub(crate) mod placement;
 
-pub use gaggle_base::unpack::unpack;
-
 use crate::engine::EngineError;
 use futures::{StreamExt, TryStreamExt};
 use gaggle_base::bucket::Bucket;

@@ -20,7 +20,7 @@ const MAX_LINKS: usize = 8;
 const HEADER_BYTES: usize = 32 << 10;
 
 /// Reads and stores what a task asks for. `ids` has the engine's id of each container, by name.
-pub async fn collect(
+pub(crate) async fn collect(
     engine: &dyn Engine,
     ids: &BTreeMap<String, String>,
     task: &PodTask,

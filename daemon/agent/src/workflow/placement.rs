@@ -21,7 +21,7 @@ const COPIED: &str = "copied-inputs";
 
 /// How many mounts each input of a pod has, by its volume and sub-path.
 #[derive(Default)]
-pub struct Inputs(BTreeMap<(String, PathBuf), usize>);
+pub(crate) struct Inputs(BTreeMap<(String, PathBuf), usize>);
 
 /// An input that is to be copied into a volume. The first two fields are the targets of mounts.
 #[derive(Debug, PartialEq)]
@@ -32,10 +32,10 @@ struct IntoVolume {
 }
 
 /// What is left to do when a container's sub-paths are resolved.
-pub struct Placement(Vec<IntoVolume>);
+pub(crate) struct Placement(Vec<IntoVolume>);
 
 impl Inputs {
-    pub fn of(pod: &Pod) -> Self {
+    pub(crate) fn of(pod: &Pod) -> Self {
         let spec = pod.spec.iter().filter(|_| is_workflow_step(pod));
         let containers =
             spec.flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
@@ -51,7 +51,7 @@ impl Inputs {
     }
 
     /// Decides where each input goes. Call it before the sub-paths are resolved, which creates the missing ones.
-    pub fn place(&self, spec: &mut ContainerSpec, sub_paths: &mut Vec<SubPath>) -> Placement {
+    pub(crate) fn place(&self, spec: &mut ContainerSpec, sub_paths: &mut Vec<SubPath>) -> Placement {
         let counted =
             |part: &SubPath| Some((part.clone(), *self.0.get(&(part.volume.clone(), part.path.clone()))?));
         let mut inputs: Vec<_> = sub_paths.iter().filter_map(counted).collect();
@@ -97,7 +97,7 @@ fn is_absent(input: &SubPath) -> bool {
 
 impl Placement {
     /// Copies the inputs into their volumes, and takes their mounts away. The error is for the pod's user.
-    pub async fn finish(self, spec: &mut ContainerSpec, pod_dir: &Path) -> Result<(), String> {
+    pub(crate) async fn finish(self, spec: &mut ContainerSpec, pod_dir: &Path) -> Result<(), String> {
         let owner = spec.user.as_deref().and_then(|user| user.split(':').next()?.parse().ok());
         for IntoVolume { input, volume, name } in self.0 {
             let source = |wanted: &Path| {

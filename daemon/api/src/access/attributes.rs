@@ -71,7 +71,7 @@ impl Attributes {
     }
 
     /// What an access review asks about.
-    pub fn of_review(spec: &Value) -> Result<Self, ApiError> {
+    pub(crate) fn of_review(spec: &Value) -> Result<Self, ApiError> {
         let given = |field: &str| spec.get(field).filter(|given| !given.is_null());
         match (given("resourceAttributes"), given("nonResourceAttributes")) {
             (Some(of), None) => {
@@ -128,7 +128,7 @@ impl Attributes {
 
 /// What a method does to an object that is named, or to a collection; `None` for one that does nothing to either.
 /// `watches`: whether a collection is read on and on; one object is watched by a selector of its name.
-pub fn verb_of(method: &Method, is_named: bool, watches: bool) -> Option<&'static str> {
+pub(crate) fn verb_of(method: &Method, is_named: bool, watches: bool) -> Option<&'static str> {
     Some(match *method {
         Method::POST => "create",
         Method::PUT => "update",

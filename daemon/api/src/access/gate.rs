@@ -64,7 +64,7 @@ fn admitted(state: &ApiState, request: &Request) -> Result<(User, Attributes), A
 }
 
 /// Whether somebody may do something by what this desktop's view holds.
-pub fn authorize(state: &ApiState, user: &User, attributes: &Attributes) -> Result<(), ApiError> {
+pub(crate) fn authorize(state: &ApiState, user: &User, attributes: &Attributes) -> Result<(), ApiError> {
     match state.view.read(|store| Policy(store).decide(user, attributes)) {
         Verdict::Allowed(_) => {
             state.view.read(|store| privilege::refusal(store, user, attributes)).map_or(Ok(()), Err)

@@ -15,7 +15,7 @@ use serde_json::Value;
 
 /// Whether what somebody writes of a kind was judged by what he holds himself. Without an order it could merge with what others
 /// write of the same name on another side: a binding's role from there, and its subjects from here.
-pub fn is_judged(user: &User, kind: &Kind) -> bool {
+pub(crate) fn is_judged(user: &User, kind: &Kind) -> bool {
     kind.group == super::GROUP && !policy::is_master(user)
 }
 

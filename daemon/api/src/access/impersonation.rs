@@ -17,7 +17,7 @@ const EXTRA: &str = "impersonate-extra-";
 const MAX_REQUESTS: usize = 256;
 
 /// Whom the request is to be taken for: `user` itself, or whom it names and `user` may be.
-pub fn desired(state: &ApiState, user: User, headers: &HeaderMap) -> Result<User, ApiError> {
+pub(super) fn desired(state: &ApiState, user: User, headers: &HeaderMap) -> Result<User, ApiError> {
     let all = |name: &str| -> Result<Vec<String>, ApiError> {
         headers.get_all(name).iter().map(|value| readable(name, value.to_str().ok())).collect()
     };

@@ -10,14 +10,18 @@ mod gate;
 mod grants;
 mod impersonation;
 mod policy;
-pub mod privilege;
+pub(crate) mod privilege;
 mod rules;
 
-pub use crate::tokens::{ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED};
-pub use attributes::{Asked, Attributes, verb_of};
-pub use gate::{Location, authorize, guard};
-pub use grants::{check as check_grants, is_judged};
-pub use policy::{Policy, Verdict, is_master, is_program};
+pub(crate) use crate::tokens::{ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED};
+pub(crate) use attributes::verb_of;
+pub use attributes::{Asked, Attributes};
+pub(crate) use gate::authorize;
+pub use gate::{Location, guard};
+pub use grants::check as check_grants;
+pub(crate) use grants::is_judged;
+pub use policy::{Policy, Verdict};
+pub(crate) use policy::{is_master, is_program};
 
 /// Where roles and their bindings are.
 pub const GROUP: &str = "rbac.authorization.k8s.io";

@@ -12,7 +12,7 @@ use std::ops::ControlFlow;
 /// Roles that are not there, named in a verdict.
 const MISSING_SHOWN: usize = 8;
 /// How the user of a ServiceAccount is called: `system:serviceaccount:NAMESPACE:NAME`.
-pub const SERVICE_ACCOUNT: &str = "system:serviceaccount:";
+pub(crate) const SERVICE_ACCOUNT: &str = "system:serviceaccount:";
 
 /// The groups and resources whose creation runs pods.
 const WORKLOADS: [(&str, &str); 10] = [
@@ -100,7 +100,7 @@ impl Policy<'_> {
     }
 
     /// Whether people who are not administrators may run pods in a namespace.
-    pub fn has_unprivileged_editors(self, namespace: &str) -> bool {
+    pub(crate) fn has_unprivileged_editors(self, namespace: &str) -> bool {
         let runs_pods = |role: &RoleRef| {
             let rules = self.rules_of(role, namespace).unwrap_or_default();
             WORKLOADS.iter().any(|(group, resource)| {
@@ -126,7 +126,7 @@ impl Policy<'_> {
     }
 
     /// The rules of a role; what to say where it is not there.
-    pub fn rules_of(self, role: &RoleRef, namespace: &str) -> Result<Vec<PolicyRule>, String> {
+    pub(crate) fn rules_of(self, role: &RoleRef, namespace: &str) -> Result<Vec<PolicyRule>, String> {
         let found = match role.kind.as_str() {
             "Role" => self
                 .0
@@ -194,22 +194,22 @@ impl Policy<'_> {
     }
 }
 
-pub fn is_master(user: &User) -> bool {
+pub(crate) fn is_master(user: &User) -> bool {
     user.groups.iter().any(|group| group == MASTERS)
 }
 
 /// Whether it is a ServiceAccount.
-pub fn is_program(user: &User) -> bool {
+pub(crate) fn is_program(user: &User) -> bool {
     user.name.starts_with(SERVICE_ACCOUNT)
 }
 
 /// The namespace and the name of the ServiceAccount that has this user name.
-pub fn account_of(user: &str) -> Option<(&str, &str)> {
+pub(crate) fn account_of(user: &str) -> Option<(&str, &str)> {
     user.strip_prefix(SERVICE_ACCOUNT)?.split_once(':')
 }
 
 /// The rules of whoever may do everything.
-pub fn everything() -> Vec<PolicyRule> {
+pub(super) fn everything() -> Vec<PolicyRule> {
     let any = || Some(vec!["*".to_owned()]);
     let verbs = vec!["*".to_owned()];
     vec![
@@ -219,7 +219,7 @@ pub fn everything() -> Vec<PolicyRule> {
 }
 
 /// As Kubernetes tells several errors at once.
-pub fn told(errors: &[String]) -> String {
+pub(super) fn told(errors: &[String]) -> String {
     match errors {
         [one] => one.clone(),
         many => format!("[{}]", many.join(", ")),

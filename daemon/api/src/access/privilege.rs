@@ -35,7 +35,7 @@ const MARKED: [(&str, &str); 3] =
     [("", "Service"), ("argoproj.io", "CronWorkflow"), ("argoproj.io", "Workflow")];
 
 /// The JSON pointer to the pod or pod template of this kind's objects.
-pub fn template_of(kind: &Kind) -> Option<&'static str> {
+pub(crate) fn template_of(kind: &Kind) -> Option<&'static str> {
     TEMPLATES.iter().find(|(group, name, _)| kind.is(group, name)).map(|(.., pointer)| *pointer)
 }
 
@@ -69,7 +69,14 @@ fn marked_part(kind: &Kind) -> Option<&'static str> {
 }
 
 /// Marks what a limited user creates or changes. `before` is `null` for a new object.
-pub fn mark(state: &ApiState, user: &User, kind: &Kind, namespace: &str, before: &Value, after: &mut Value) {
+pub(crate) fn mark(
+    state: &ApiState,
+    user: &User,
+    kind: &Kind,
+    namespace: &str,
+    before: &Value,
+    after: &mut Value,
+) {
     if let Some(pointer) = marked_part(kind)
         && let Some(part) = after.pointer_mut(pointer).filter(|part| part.is_object())
         && Some(&*part) != before.pointer(pointer)
@@ -80,14 +87,14 @@ pub fn mark(state: &ApiState, user: &User, kind: &Kind, namespace: &str, before:
 }
 
 /// Puts the mark back before an update is validated, so that sending the original manifest again changes nothing.
-pub fn keep_mark(state: &ApiState, user: &User, kind: &Kind, before: &Value, after: &mut Value) {
+pub(crate) fn keep_mark(state: &ApiState, user: &User, kind: &Kind, before: &Value, after: &mut Value) {
     if marked_part(kind).and_then(|pointer| before.pointer(pointer)).is_some_and(is_marked) {
         mark(state, user, kind, text(before, "/metadata/namespace"), before, after);
     }
 }
 
 /// Whether `user` may write this object. `before` is `null` for a new one.
-pub fn check(
+pub(crate) fn check(
     state: &ApiState,
     user: &User,
     kind: &Kind,

@@ -22,7 +22,7 @@ fn of(list: &List) -> &[String] {
 }
 
 /// Whether a rule allows what is asked.
-pub fn allows(rule: &PolicyRule, attributes: &Attributes) -> bool {
+pub(super) fn allows(rule: &PolicyRule, attributes: &Attributes) -> bool {
     let any_or = |list: &[String], word: &str| has(list, "*") || has(list, word);
     if !any_or(&rule.verbs, &attributes.verb) {
         return false;
@@ -52,7 +52,7 @@ fn path_matches(pattern: &str, path: &str) -> bool {
 }
 
 /// What of `wanted` is not covered by `held`; `Err` with what to say.
-pub fn covered(held: &[PolicyRule], wanted: &[PolicyRule]) -> Result<(), String> {
+pub(crate) fn covered(held: &[PolicyRule], wanted: &[PolicyRule]) -> Result<(), String> {
     let not_whole: Vec<&PolicyRule> =
         wanted.iter().filter(|rule| !held.iter().any(|own| covers(own, rule))).collect();
     let mut pieces = 0_usize;
@@ -116,7 +116,7 @@ impl Place {
     }
 }
 
-pub fn quoted(list: &[String]) -> String {
+pub(crate) fn quoted(list: &[String]) -> String {
     let quoted: Vec<String> = list.iter().map(|one| format!("{one:?}")).collect();
     quoted.join(" ")
 }

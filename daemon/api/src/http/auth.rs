@@ -23,7 +23,7 @@ const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 
 /// For `axum::middleware::from_fn_with_state`: answers 401 without a known token, and puts the [`User`] into the
 /// request's extensions otherwise.
-pub async fn require_token(
+pub(crate) async fn require_token(
     State(auth): State<Arc<dyn Authenticate>>,
     mut request: Request,
     next: Next,

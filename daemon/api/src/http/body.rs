@@ -1,6 +1,6 @@
 //! Bodies: bytes to objects, with what the client should know about its mistakes.
 
-pub use gaggle_model::decode::{BODY_BYTES, Decoded, decode};
+pub(crate) use gaggle_model::decode::{BODY_BYTES, Decoded, decode};
 
 use super::query::FieldValidation;
 use axum::body::Body;
@@ -19,7 +19,7 @@ use std::time::Duration;
 const BODY_TIME: Duration = Duration::from_secs(60);
 
 /// Reads a whole body, up to [`BODY_BYTES`].
-pub async fn read(body: Body) -> Result<Vec<u8>, ApiError> {
+pub(crate) async fn read(body: Body) -> Result<Vec<u8>, ApiError> {
     match tokio::time::timeout(BODY_TIME, collect(body)).await {
         Ok(bytes) => bytes,
         Err(_) => Err(ApiError::new(408, "Timeout", "the request body did not arrive in time")),
@@ -42,14 +42,14 @@ async fn collect(body: Body) -> Result<Vec<u8>, ApiError> {
 }
 
 /// The media type of a request without its parameters.
-pub fn media_type(headers: &HeaderMap) -> &str {
+pub(crate) fn media_type(headers: &HeaderMap) -> &str {
     let value = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     value.split(';').next().unwrap_or_default().trim()
 }
 
 /// Checks that an object is of the kind, drops what the kind does not have, and returns the object in its canonical form
 /// with the warnings that the client wished for.
-pub fn check(
+pub(crate) fn check(
     kind: &Kind,
     decoded: Decoded,
     validation: FieldValidation,
@@ -71,7 +71,7 @@ pub fn check(
 
 /// Checks the part of an object that somebody applies, and returns it as it was written: what was left out stays out, and
 /// what is empty is the applier's all the same.
-pub fn check_applied(
+pub(crate) fn check_applied(
     kind: &Kind,
     decoded: Decoded,
     validation: FieldValidation,

@@ -51,7 +51,7 @@ impl Style {
 }
 
 /// For `axum::middleware::from_fn`: writes answers as they are wished for.
-pub async fn encode(request: Request, next: Next) -> Response {
+pub(crate) async fn encode(request: Request, next: Next) -> Response {
     let style = Style::of(request.headers(), request.uri());
     let response = next.run(request).await;
     let is_json =

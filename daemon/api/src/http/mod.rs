@@ -1,11 +1,11 @@
 //! HTTP plumbing: the TLS listener, authentication, request parsing and content negotiation.
 
-pub mod auth;
-pub mod body;
-pub mod encoding;
-pub mod negotiate;
-pub mod page;
-pub mod query;
+pub(crate) mod auth;
+pub(crate) mod body;
+pub(crate) mod encoding;
+pub(crate) mod negotiate;
+pub(crate) mod page;
+pub(crate) mod query;
 pub mod serve;
-pub mod target;
+pub(crate) mod target;
 pub mod version;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 /// The forms in which objects can be had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub(crate) enum Form {
     Object,
     Table(RowObject),
     /// Metadata alone.
@@ -18,13 +18,13 @@ pub enum Form {
 
 /// How answers can be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Media {
+pub(crate) enum Media {
     Json,
     Yaml,
 }
 
 impl Media {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Json => "application/json",
             Self::Yaml => "application/yaml",
@@ -32,7 +32,7 @@ impl Media {
     }
 
     /// The one that a client wants, or JSON if there is none that it would take.
-    pub fn of(headers: &HeaderMap) -> Self {
+    pub(crate) fn of(headers: &HeaderMap) -> Self {
         accepted(headers, "", &[Self::Json, Self::Yaml]).map_or(Self::Json, |(media, _)| media)
     }
 
@@ -64,12 +64,12 @@ fn accepted(headers: &HeaderMap, include_object: &str, offered: &[Media]) -> Opt
 
 impl Form {
     /// The form that a client wants.
-    pub fn of(headers: &HeaderMap, include_object: &str) -> Result<Self, ApiError> {
+    pub(crate) fn of(headers: &HeaderMap, include_object: &str) -> Result<Self, ApiError> {
         Self::among(headers, include_object, &[Media::Json, Media::Yaml])
     }
 
     /// The same for what is read line by line, or is there as JSON alone.
-    pub fn of_json(headers: &HeaderMap, include_object: &str) -> Result<Self, ApiError> {
+    pub(crate) fn of_json(headers: &HeaderMap, include_object: &str) -> Result<Self, ApiError> {
         Self::among(headers, include_object, &[Media::Json])
     }
 
@@ -81,7 +81,7 @@ impl Form {
     }
 
     /// One object in this form.
-    pub fn object(self, kind: &Kind, object: &Value, now: Timestamp) -> Value {
+    pub(crate) fn object(self, kind: &Kind, object: &Value, now: Timestamp) -> Value {
         match self {
             Self::Object => kind.shown(object).into_owned(),
             Self::Partial => partial(object),
@@ -93,7 +93,7 @@ impl Form {
     }
 
     /// A list in this form; `metadata` is the list's.
-    pub fn list<'a>(
+    pub(crate) fn list<'a>(
         self,
         kind: &Kind,
         objects: impl IntoIterator<Item = &'a Value>,

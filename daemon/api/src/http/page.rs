@@ -13,14 +13,14 @@ const TOKEN: usize = 2048;
 /// The last object of a page. Any desktop can go on from it, as long as it remembers the revision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Continue {
+pub(crate) struct Continue {
     pub revision: Revision,
     pub namespace: String,
     pub name: String,
 }
 
 impl Continue {
-    pub fn parse(token: &str) -> Result<Self, ApiError> {
+    pub(crate) fn parse(token: &str) -> Result<Self, ApiError> {
         let invalid = || ApiError::bad_request("continue key is not valid: it is not one that was given out");
         if token.len() > TOKEN {
             return Err(invalid());

@@ -16,7 +16,7 @@ const UNKNOWN: &str = "unknown";
 
 /// The parameters of a request.
 #[derive(Clone, Debug, Default)]
-pub struct Query {
+pub(crate) struct Query {
     pairs: Vec<(String, String)>,
     /// The program that asks, by its own name for itself.
     agent: String,
@@ -25,12 +25,12 @@ pub struct Query {
     /// Who asks.
     user: User,
     /// Whether they are on this node.
-    pub is_on_node: bool,
+    pub(crate) is_on_node: bool,
 }
 
 /// What is done about fields that a kind does not have, and fields given twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FieldValidation {
+pub(crate) enum FieldValidation {
     Ignore,
     Warn,
     Strict,
@@ -38,13 +38,13 @@ pub enum FieldValidation {
 
 /// Whether a write takes place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Run {
+pub(crate) enum Run {
     Real,
     Dry,
 }
 
 impl Query {
-    pub fn of(uri: &Uri) -> Result<Self, ApiError> {
+    pub(crate) fn of(uri: &Uri) -> Result<Self, ApiError> {
         let Pairs(pairs) = Pairs::<Vec<(String, String)>>::try_from_uri(uri)
             .map_err(|error| ApiError::bad_request(format!("the query cannot be read: {error}")))?;
         if pairs.len() > PARAMETERS {
@@ -54,7 +54,7 @@ impl Query {
     }
 
     /// The same parameters, asked for by this method and the program that these headers name.
-    pub fn of_request(self, method: &Method, headers: &HeaderMap) -> Self {
+    pub(crate) fn of_request(self, method: &Method, headers: &HeaderMap) -> Self {
         let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
         let agent = agent.split('/').next().unwrap_or_default().to_owned();
         let options = match *method {
@@ -68,16 +68,16 @@ impl Query {
     }
 
     /// The same parameters, asked for by this user.
-    pub fn asked_by(self, user: User) -> Self {
+    pub(crate) fn asked_by(self, user: User) -> Self {
         Self { user, ..self }
     }
 
-    pub fn user(&self) -> &User {
+    pub(crate) fn user(&self) -> &User {
         &self.user
     }
 
     /// Who manages the fields that the request writes.
-    pub fn manager(&self) -> Result<String, ApiError> {
+    pub(crate) fn manager(&self) -> Result<String, ApiError> {
         let is_printable = |c: &char| !c.is_control();
         let invalid = |why: &str| Err(ApiError::options(self.options, &format!("fieldManager: {why}")));
         match self.text("fieldManager") {
@@ -95,22 +95,22 @@ impl Query {
         }
     }
 
-    pub fn text(&self, name: &str) -> &str {
+    pub(crate) fn text(&self, name: &str) -> &str {
         self.pairs.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str()).unwrap_or_default()
     }
 
     /// Whether a parameter is named with a value.
-    pub fn has(&self, name: &str) -> bool {
+    pub(crate) fn has(&self, name: &str) -> bool {
         !self.text(name).is_empty()
     }
 
     /// Every value of a parameter that may stand more than once.
-    pub fn all(&self, name: &str) -> impl Iterator<Item = &str> {
+    pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
         self.pairs.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     /// A flag; one that is named without a value is set.
-    pub fn flag(&self, name: &str) -> Result<bool, ApiError> {
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, ApiError> {
         match self.pairs.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str()) {
             None | Some("0" | "f" | "F" | "false" | "False" | "FALSE") => Ok(false),
             Some("" | "1" | "t" | "T" | "true" | "True" | "TRUE") => Ok(true),
@@ -118,14 +118,14 @@ impl Query {
         }
     }
 
-    pub fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, ApiError> {
+    pub(crate) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, ApiError> {
         match self.text(name) {
             "" => Ok(None),
             text => text.parse().map(Some).map_err(|_| wrong(name, text, "a number that is not negative")),
         }
     }
 
-    pub fn run(&self) -> Result<Run, ApiError> {
+    pub(crate) fn run(&self) -> Result<Run, ApiError> {
         match self.text("dryRun") {
             "" => Ok(Run::Real),
             "All" => Ok(Run::Dry),
@@ -133,7 +133,7 @@ impl Query {
         }
     }
 
-    pub fn field_validation(&self) -> Result<FieldValidation, ApiError> {
+    pub(crate) fn field_validation(&self) -> Result<FieldValidation, ApiError> {
         match self.text("fieldValidation") {
             // Kubernetes' default since 1.27.
             "" | "Warn" => Ok(FieldValidation::Warn),

@@ -9,18 +9,18 @@ const SEGMENT: usize = 512;
 
 /// What a request is about.
 #[derive(Clone)]
-pub struct Target {
+pub(crate) struct Target {
     pub kind: Arc<Kind>,
     /// Empty for cluster-scoped kinds, and for all namespaces.
     pub namespace: String,
     /// Empty for a collection.
     pub name: String,
-    pub subresource: Option<Subresource>,
+    pub(crate) subresource: Option<Subresource>,
 }
 
 impl Target {
     /// The target of `/api/v1/...` and `/apis/GROUP/VERSION/...`, among the kinds that are served.
-    pub fn parse(kinds: &Kinds, path: &str) -> Result<Self, ApiError> {
+    pub(crate) fn parse(kinds: &Kinds, path: &str) -> Result<Self, ApiError> {
         let segments = segments(path).ok_or_else(ApiError::no_such_path)?;
         let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
         let (group, version, rest) = match segments.as_slice() {

@@ -5,7 +5,7 @@ use gaggle_model::status::json_response;
 use serde_json::json;
 
 /// The Kubernetes version whose behaviour is served, with ours behind it.
-pub const GIT_VERSION: &str = concat!("v1.32.0+gaggle-", env!("CARGO_PKG_VERSION"));
+pub(crate) const GIT_VERSION: &str = concat!("v1.32.0+gaggle-", env!("CARGO_PKG_VERSION"));
 
 /// The version of a desktop that runs this version of gaggle, as Kubernetes clients compare it.
 pub fn of_gaggle(version: &str) -> String {

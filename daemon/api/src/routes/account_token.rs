@@ -23,7 +23,7 @@ const SIGNED_S: u32 = super::credentials::LONGEST_S;
 const AUDIENCES: usize = 32;
 
 /// `POST` of a TokenRequest: the same with the token in its status.
-pub fn request(state: &ApiState, target: &Target, mut request: Value) -> Result<Value, ApiError> {
+pub(crate) fn request(state: &ApiState, target: &Target, mut request: Value) -> Result<Value, ApiError> {
     if !request.is_object() {
         return Err(ApiError::bad_request("the body is not an object"));
     }

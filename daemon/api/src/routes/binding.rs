@@ -29,12 +29,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 
 /// Where a pod is bound whose name stands in the Binding alone.
-pub const ROUTE: &str = "/api/v1/namespaces/{namespace}/bindings";
+pub(crate) const ROUTE: &str = "/api/v1/namespaces/{namespace}/bindings";
 /// How often a binding is computed anew because another write came between.
 const TRIES: usize = 5;
 
 /// For discovery.
-pub fn answered() -> impl Iterator<Item = Answered> {
+pub(crate) fn answered() -> impl Iterator<Item = Answered> {
     std::iter::once(Answered {
         group: "",
         version: "v1",
@@ -48,7 +48,7 @@ pub fn answered() -> impl Iterator<Item = Answered> {
 }
 
 /// `POST` to [`ROUTE`].
-pub async fn create(
+pub(crate) async fn create(
     State(state): State<ApiState>,
     Extension(user): Extension<User>,
     Path(namespace): Path<String>,
@@ -69,7 +69,7 @@ pub async fn create(
 }
 
 /// Gives the pod the node that the Binding names, and returns the answer to that.
-pub async fn bind(
+pub(crate) async fn bind(
     state: &ApiState,
     target: &Target,
     query: &Query,

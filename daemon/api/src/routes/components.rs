@@ -25,7 +25,7 @@ const DEPRECATED: &str = "v1 ComponentStatus is deprecated in v1.19+";
 const COMPONENTS: [&str; 2] = ["controller-manager", "scheduler"];
 
 /// For discovery.
-pub fn answered() -> impl Iterator<Item = Answered> {
+pub(crate) fn answered() -> impl Iterator<Item = Answered> {
     std::iter::once(Answered {
         group: "",
         version: "v1",
@@ -38,7 +38,7 @@ pub fn answered() -> impl Iterator<Item = Answered> {
     })
 }
 
-pub fn routes() -> Router<ApiState> {
+pub(crate) fn routes() -> Router<ApiState> {
     let all = format!("/api/v1/{PLURAL}");
     Router::new().route(&format!("{all}/{{name}}"), get(one)).route(&all, get(list))
 }

@@ -28,11 +28,11 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
-pub const USERS: &str = "/gaggle/v1/users";
-pub const REVOCATIONS: &str = "/gaggle/v1/revocations";
+pub(crate) const USERS: &str = "/gaggle/v1/users";
+pub(crate) const REVOCATIONS: &str = "/gaggle/v1/revocations";
 
 /// The longest that a token can be good for: a year. A revocation is remembered as long.
-pub const LONGEST_S: u32 = 366 * 24 * 3600;
+pub(crate) const LONGEST_S: u32 = 366 * 24 * 3600;
 /// The longest name of a user.
 const NAME_BYTES: usize = 128;
 /// The longest key of a ConfigMap.
@@ -41,7 +41,7 @@ const KEY_BYTES: usize = 253;
 const TRIES: usize = 5;
 
 /// `POST` of `{"name": ..., "seconds": ...}`; the answer has the token.
-pub async fn users(
+pub(crate) async fn users(
     State(state): State<ApiState>,
     Extension(user): Extension<User>,
     headers: HeaderMap,
@@ -68,7 +68,7 @@ pub async fn users(
 }
 
 /// `POST` of `{"name": ...}`: no token of this user that is there now is taken any more.
-pub async fn revocations(
+pub(crate) async fn revocations(
     State(state): State<ApiState>,
     Extension(user): Extension<User>,
     headers: HeaderMap,

@@ -18,14 +18,14 @@ use std::sync::Arc;
 const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
 /// A resource that is answered and kept nowhere.
-pub struct Answered {
+pub(crate) struct Answered {
     pub group: &'static str,
     pub version: &'static str,
     pub kind: &'static str,
     pub plural: &'static str,
     /// Empty where Kubernetes has none.
-    pub singular: &'static str,
-    pub short_names: &'static [&'static str],
+    pub(crate) singular: &'static str,
+    pub(crate) short_names: &'static [&'static str],
     pub scope: Scope,
     pub verbs: &'static [&'static str],
 }
@@ -39,7 +39,7 @@ pub(super) fn answered() -> impl Iterator<Item = Answered> {
 const PATHS: [&str; 7] = ["/api", "/api/v1", "/apis", "/metrics", "/openapi/v2", "/openapi/v3", "/version"];
 
 /// `GET /`
-pub async fn index(State(state): State<ApiState>) -> Response {
+pub(crate) async fn index(State(state): State<ApiState>) -> Response {
     let served = Served::by(&state);
     let versions = served.group_versions().into_iter().filter(|(group, _)| !group.is_empty());
     let groups = versions.flat_map(|(group, version)| {
@@ -50,7 +50,7 @@ pub async fn index(State(state): State<ApiState>) -> Response {
 }
 
 /// `GET /api`
-pub async fn api(State(state): State<ApiState>, headers: HeaderMap) -> Response {
+pub(crate) async fn api(State(state): State<ApiState>, headers: HeaderMap) -> Response {
     if wants_aggregated(&headers) {
         return Served::by(&state).aggregated(|group| group.is_empty());
     }
@@ -62,7 +62,7 @@ pub async fn api(State(state): State<ApiState>, headers: HeaderMap) -> Response 
 }
 
 /// `GET /apis`
-pub async fn apis(State(state): State<ApiState>, headers: HeaderMap) -> Response {
+pub(crate) async fn apis(State(state): State<ApiState>, headers: HeaderMap) -> Response {
     let served = Served::by(&state);
     if wants_aggregated(&headers) {
         return served.aggregated(|group| !group.is_empty());
@@ -73,7 +73,7 @@ pub async fn apis(State(state): State<ApiState>, headers: HeaderMap) -> Response
 }
 
 /// `GET /apis/GROUP`
-pub async fn api_group(State(state): State<ApiState>, Path(name): Path<String>) -> Response {
+pub(crate) async fn api_group(State(state): State<ApiState>, Path(name): Path<String>) -> Response {
     let served = Served::by(&state);
     match served.groups().into_iter().find(|group| !group.is_empty() && *group == name) {
         Some(found) => {
@@ -87,12 +87,12 @@ pub async fn api_group(State(state): State<ApiState>, Path(name): Path<String>) 
 }
 
 /// `GET /api/v1`
-pub async fn core_resources(State(state): State<ApiState>) -> Response {
+pub(crate) async fn core_resources(State(state): State<ApiState>) -> Response {
     Served::by(&state).resources("", "v1")
 }
 
 /// `GET /apis/GROUP/VERSION`
-pub async fn group_resources(
+pub(crate) async fn group_resources(
     State(state): State<ApiState>,
     Path((group, version)): Path<(String, String)>,
 ) -> Response {

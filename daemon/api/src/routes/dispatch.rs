@@ -26,7 +26,7 @@ use gaggle_model::value::{int, text};
 use serde_json::{Value, json};
 
 /// Everything below `/api/v1` and `/apis/GROUP/VERSION`.
-pub async fn resources(State(state): State<ApiState>, request: Request) -> Response {
+pub(crate) async fn resources(State(state): State<ApiState>, request: Request) -> Response {
     match answer(&state, request).await {
         Ok(response) => response,
         Err(error) => {

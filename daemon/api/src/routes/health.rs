@@ -31,21 +31,21 @@ const QUORUM: Check = Check { name: "quorum", trouble: no_quorum };
 /// What is asked, and the checks behind it.
 static ALL: [(&str, &[Check]); 3] = [("healthz", &[PING]), ("livez", &[PING]), ("readyz", &[PING, QUORUM])];
 
-pub fn no_quorum(state: &ApiState, majority: &Majority) -> Option<&'static str> {
+pub(crate) fn no_quorum(state: &ApiState, majority: &Majority) -> Option<&'static str> {
     let is_connected = majority.as_ref().is_some_and(|Extension(majority)| *majority.0.borrow());
     let why = if is_connected { NO_LEADER } else { "a majority of the cluster's nodes is not reachable" };
     (!*state.quorum.borrow()).then_some(why)
 }
 
 /// For discovery.
-pub fn paths() -> impl Iterator<Item = String> {
+pub(crate) fn paths() -> impl Iterator<Item = String> {
     ALL.iter().flat_map(|(asked, checks)| {
         let own = checks.iter().map(move |check| format!("/{asked}/{}", check.name));
         std::iter::once(format!("/{asked}")).chain(own)
     })
 }
 
-pub fn routes() -> Router<ApiState> {
+pub(crate) fn routes() -> Router<ApiState> {
     ALL.iter().fold(Router::new(), |router, (asked, checks)| {
         let whole = async move |State(state): State<ApiState>, majority: Majority, uri: Uri| {
             told(&state, &majority, asked, checks, &uri)

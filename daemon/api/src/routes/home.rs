@@ -9,7 +9,7 @@ use gaggle_base::grants::{Home, USER_ANNOTATION};
 use k8s_openapi::api::rbac::v1::RoleBinding;
 
 /// Answers with the kubeconfig's namespace, unless the user has no role there and has been granted another.
-pub async fn answer(
+pub(crate) async fn answer(
     State(state): State<ApiState>,
     Extension(user): Extension<User>,
     Query(Home { namespace }): Query<Home>,

@@ -14,7 +14,7 @@ use gaggle_model::status::ApiError;
 use gaggle_model::value::text;
 use serde_json::Value;
 
-pub async fn log(
+pub(crate) async fn log(
     state: &ApiState,
     target: &Target,
     query: &Query,

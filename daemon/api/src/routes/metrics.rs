@@ -29,7 +29,7 @@ const VERSION: &str = "v1beta1";
 const ASKED_AT_ONCE: usize = 32;
 
 /// For discovery.
-pub fn answered() -> impl Iterator<Item = Answered> {
+pub(crate) fn answered() -> impl Iterator<Item = Answered> {
     [("NodeMetrics", "nodes", Scope::Cluster), ("PodMetrics", "pods", Scope::Namespaced)].into_iter().map(
         |(kind, plural, scope)| Answered {
             group: GROUP,
@@ -44,7 +44,7 @@ pub fn answered() -> impl Iterator<Item = Answered> {
     )
 }
 
-pub fn routes() -> Router<ApiState> {
+pub(crate) fn routes() -> Router<ApiState> {
     let of = |path: &str| format!("/apis/{GROUP}/{VERSION}/{path}");
     Router::new()
         .route(&of("nodes"), get(nodes))
@@ -143,7 +143,10 @@ fn one(state: &ApiState, plural: &str, namespace: &str, name: &str) -> Result<Va
 }
 
 /// What these desktops say. One that does not answer is left out, as one without metrics is in Kubernetes.
-pub async fn ask(state: &ApiState, nodes: impl IntoIterator<Item = String>) -> BTreeMap<String, Measured> {
+pub(crate) async fn ask(
+    state: &ApiState,
+    nodes: impl IntoIterator<Item = String>,
+) -> BTreeMap<String, Measured> {
     let asked = nodes.into_iter().map(async |node| match state.usages.measured(&node).await {
         Ok(measured) => Some((node, measured)),
         Err(error) => {

@@ -1,25 +1,25 @@
 //! The router and its request handlers.
 
-pub mod account_token;
-pub mod argo;
-pub mod binding;
-pub mod components;
-pub mod credentials;
-pub mod discovery;
-pub mod dispatch;
-pub mod health;
-pub mod home;
-pub mod lag;
-pub mod log;
-pub mod metrics;
-pub mod monitoring;
-pub mod openapi;
-pub mod proxy;
-pub mod resize;
-pub mod reviews;
-pub mod scale;
-pub mod stream;
-pub mod watch;
+pub(crate) mod account_token;
+pub(crate) mod argo;
+pub(crate) mod binding;
+pub(crate) mod components;
+pub(crate) mod credentials;
+pub(crate) mod discovery;
+pub(crate) mod dispatch;
+pub(crate) mod health;
+pub(crate) mod home;
+pub(crate) mod lag;
+pub(crate) mod log;
+pub(crate) mod metrics;
+pub(crate) mod monitoring;
+pub(crate) mod openapi;
+pub(crate) mod proxy;
+pub(crate) mod resize;
+pub(crate) mod reviews;
+pub(crate) mod scale;
+pub(crate) mod stream;
+pub(crate) mod watch;
 
 use crate::access;
 use crate::http::auth::require_token;

@@ -26,11 +26,11 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use serde::Deserialize;
 use serde_json::Value;
 
-pub const ROUTE: &str = "/api/v1/namespaces/{namespace}/pods/{name}/resize";
-pub const VERBS: [&str; 3] = ["get", "patch", "update"];
+pub(crate) const ROUTE: &str = "/api/v1/namespaces/{namespace}/pods/{name}/resize";
+pub(crate) const VERBS: [&str; 3] = ["get", "patch", "update"];
 
 /// `GET`, `PUT` and `PATCH`.
-pub async fn answer(
+pub(crate) async fn answer(
     State(state): State<ApiState>,
     Extension(user): Extension<User>,
     Path((namespace, name)): Path<(String, String)>,
@@ -61,13 +61,13 @@ pub async fn answer(
     Ok(response)
 }
 
-pub fn target(namespace: String, name: String) -> Result<Target, ApiError> {
+pub(crate) fn target(namespace: String, name: String) -> Result<Target, ApiError> {
     let kind = kinds::find("", "v1", "pods").ok_or_else(ApiError::no_such_path)?.clone();
     Ok(Target { kind, namespace, name, subresource: None })
 }
 
 /// Gives the pod the resources of the pod that `desired` makes of it. `desired` also returns warnings.
-pub async fn resize(
+pub(crate) async fn resize(
     state: &ApiState,
     target: &Target,
     query: &Query,

@@ -30,7 +30,7 @@ struct Asking<'a> {
 }
 
 /// For discovery.
-pub fn answered() -> impl Iterator<Item = Answered> {
+pub(crate) fn answered() -> impl Iterator<Item = Answered> {
     ALL.iter().map(|review| Answered {
         group: review.group,
         version: VERSION,
@@ -146,7 +146,7 @@ impl Asking<'_> {
 }
 
 /// `POST` of such an object.
-pub async fn answer(
+pub(crate) async fn answer(
     asked: &Review,
     state: &ApiState,
     user: &User,

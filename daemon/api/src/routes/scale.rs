@@ -26,7 +26,7 @@ fn paths_of(kind: &Kind) -> Paths {
 }
 
 /// The scale of an object.
-pub fn scale_of(kind: &Kind, object: &Value) -> Value {
+pub(crate) fn scale_of(kind: &Kind, object: &Value) -> Value {
     let paths = paths_of(kind);
     let mut metadata = json!({});
     for field in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
@@ -68,7 +68,7 @@ fn selector_text(object: &Value) -> String {
 }
 
 /// The scale as it is wanted: itself, or a table with its own columns.
-pub fn get(state: &ApiState, target: &Target, form: Form) -> Result<Value, ApiError> {
+pub(crate) fn get(state: &ApiState, target: &Target, form: Form) -> Result<Value, ApiError> {
     let current = read::current(state, target)?;
     let shown = target.kind.shown(current.value());
     let replicas = paths_of(&target.kind).replicas;
@@ -85,13 +85,13 @@ pub fn get(state: &ApiState, target: &Target, form: Form) -> Result<Value, ApiEr
 }
 
 /// How the new scale is given.
-pub enum Desired {
+pub(crate) enum Desired {
     Whole(Value),
     Patch(Patch),
 }
 
 /// `PUT` or `PATCH` of a scale: changes the number of replicas that the object wishes for, and nothing else.
-pub async fn change(
+pub(crate) async fn change(
     state: &ApiState,
     target: &Target,
     query: &Query,

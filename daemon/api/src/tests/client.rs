@@ -14,27 +14,30 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-pub struct Answer {
+pub(super) struct Answer {
     pub code: u16,
     pub warnings: Vec<String>,
-    pub retry_after: bool,
+    pub(crate) retry_after: bool,
     pub headers: HeaderMap,
     pub body: Vec<u8>,
 }
 
 impl Answer {
-    pub fn json(&self) -> Value {
+    pub(super) fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
-    pub fn lines(&self) -> Vec<Value> {
+    pub(super) fn lines(&self) -> Vec<Value> {
         let text = String::from_utf8(self.body.clone()).unwrap();
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 }
 
 /// TLS with whoever has this certificate.
-pub async fn encrypted<S: AsyncRead + AsyncWrite + Unpin>(certificate_pem: &str, stream: S) -> TlsStream<S> {
+pub(crate) async fn encrypted<S: AsyncRead + AsyncWrite + Unpin>(
+    certificate_pem: &str,
+    stream: S,
+) -> TlsStream<S> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(certificate_pem.as_bytes()).unwrap()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -48,18 +51,18 @@ pub async fn encrypted<S: AsyncRead + AsyncWrite + Unpin>(certificate_pem: &str,
 }
 
 impl Server {
-    pub async fn tls(&self) -> TlsStream<TcpStream> {
+    pub(super) async fn tls(&self) -> TlsStream<TcpStream> {
         encrypted(&self.ca_pem, TcpStream::connect(self.address).await.unwrap()).await
     }
 
-    pub async fn open(&self, request: Request<Body>) -> Response<Incoming> {
+    pub(super) async fn open(&self, request: Request<Body>) -> Response<Incoming> {
         let stream = TokioIo::new(self.tls().await);
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.unwrap();
         tokio::spawn(connection);
         sender.send_request(request).await.unwrap()
     }
 
-    pub async fn send(&self, request: Request<Body>) -> Answer {
+    pub(super) async fn send(&self, request: Request<Body>) -> Answer {
         let (parts, body) = self.open(request).await.into_parts();
         let warnings =
             parts.headers.get_all("warning").iter().map(|w| w.to_str().unwrap().to_owned()).collect();
@@ -68,12 +71,12 @@ impl Server {
         Answer { code: parts.status.as_u16(), warnings, retry_after, headers: parts.headers, body }
     }
 
-    pub async fn call(&self, method: &str, path: &str, media: &str, body: impl Into<Body>) -> Answer {
+    pub(super) async fn call(&self, method: &str, path: &str, media: &str, body: impl Into<Body>) -> Answer {
         self.call_as(TOKEN, method, path, media, body).await
     }
 
     /// The same with another token.
-    pub async fn call_as(
+    pub(crate) async fn call_as(
         &self,
         token: &str,
         method: &str,
@@ -92,15 +95,15 @@ impl Server {
         self.send(request).await
     }
 
-    pub async fn get(&self, path: &str) -> Answer {
+    pub(super) async fn get(&self, path: &str) -> Answer {
         self.call("GET", path, "", Body::empty()).await
     }
 
-    pub async fn post(&self, path: &str, object: &Value) -> Answer {
+    pub(super) async fn post(&self, path: &str, object: &Value) -> Answer {
         self.call("POST", path, "application/json", object.to_string()).await
     }
 
-    pub async fn config_map(&self, name: &str, data: Value) -> Answer {
+    pub(crate) async fn config_map(&self, name: &str, data: Value) -> Answer {
         let object = json!({"metadata": {"name": name, "labels": {"color": data["color"]}}, "data": data});
         self.post("/api/v1/namespaces/default/configmaps", &object).await
     }

@@ -13,12 +13,12 @@ use tokio::process::Command;
 /// Longer than any command takes on a busy machine; only a hang reaches it.
 const DEADLINE: Duration = Duration::from_secs(120);
 
-pub struct Kubectl {
+pub(crate) struct Kubectl {
     pub server: Server,
     home: TempDir,
 }
 
-pub struct Ran {
+pub(super) struct Ran {
     pub out: String,
     pub err: String,
     pub ok: bool,
@@ -26,14 +26,14 @@ pub struct Ran {
 }
 
 impl Kubectl {
-    pub async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let server = Server::start().await;
         let home = tempfile::tempdir().unwrap();
         server.write_kubeconfig(home.path());
         Self { server, home }
     }
 
-    pub fn command(&self, arguments: &[&str]) -> Command {
+    pub(super) fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("kubectl");
         command
             .args(arguments)
@@ -45,11 +45,11 @@ impl Kubectl {
         command
     }
 
-    pub async fn run_with(&self, arguments: &[&str], input: &str) -> Ran {
+    pub(super) async fn run_with(&self, arguments: &[&str], input: &str) -> Ran {
         Self::run(self.command(arguments), input).await
     }
 
-    pub async fn run(mut command: Command, input: &str) -> Ran {
+    pub(super) async fn run(mut command: Command, input: &str) -> Ran {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("these tests need kubectl on the PATH");
         let mut stdin = child.stdin.take().unwrap();
@@ -64,18 +64,18 @@ impl Kubectl {
     }
 
     /// Runs a command that must succeed without a word on stderr, and returns what it prints.
-    pub async fn ok(&self, arguments: &[&str]) -> String {
+    pub(super) async fn ok(&self, arguments: &[&str]) -> String {
         self.ok_with(arguments, "").await
     }
 
-    pub async fn ok_with(&self, arguments: &[&str], input: &str) -> String {
+    pub(super) async fn ok_with(&self, arguments: &[&str], input: &str) -> String {
         let ran = self.run_with(arguments, input).await;
         assert!(ran.ok, "{arguments:?}: {}{}", ran.out, ran.err);
         assert_eq!(ran.err, "", "{arguments:?} complains");
         ran.out
     }
 
-    pub async fn fails(&self, arguments: &[&str], input: &str) -> String {
+    pub(super) async fn fails(&self, arguments: &[&str], input: &str) -> String {
         let ran = self.run_with(arguments, input).await;
         assert!(!ran.ok, "{arguments:?} should have failed: {}", ran.out);
         ran.err

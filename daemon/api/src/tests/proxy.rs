@@ -14,7 +14,7 @@ use web::{SECURE_WEB, WEB};
 
 const HERE: &str = "/api/v1/namespaces/default";
 
-pub mod web {
+pub(crate) mod web {
     //! The server in a pod.
 
     use super::super::server::certificate;
@@ -33,8 +33,8 @@ pub mod web {
     use std::sync::Arc;
     use tokio_rustls::TlsAcceptor;
 
-    pub const WEB: u16 = 8080;
-    pub const SECURE_WEB: u16 = 8443;
+    pub(crate) const WEB: u16 = 8080;
+    pub(crate) const SECURE_WEB: u16 = 8443;
 
     /// Tells what it was asked, but for some paths.
     fn router() -> Router {
@@ -79,7 +79,7 @@ pub mod web {
         })
     }
 
-    pub fn serve(secure: bool) -> Box<dyn Connection> {
+    pub(crate) fn serve(secure: bool) -> Box<dyn Connection> {
         let (near, far) = tokio::io::duplex(1 << 10);
         tokio::spawn(async move {
             let (builder, service) = (Builder::new(TokioExecutor::new()), TowerToHyperService::new(router()));

@@ -28,16 +28,16 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-pub const TOKEN: &str = "a-token-for-tests";
+pub(crate) const TOKEN: &str = "a-token-for-tests";
 /// Users beside the administrator, who may nothing that they are not given.
-pub const PEOPLE: [&str; 2] = ["ann", "ben"];
+pub(crate) const PEOPLE: [&str; 2] = ["ann", "ben"];
 
-pub fn token_of(name: &str) -> String {
+pub(crate) fn token_of(name: &str) -> String {
     format!("a-token-of-{name}")
 }
 
 /// Orders writes by applying them at once.
-pub struct Direct {
+pub(crate) struct Direct {
     view: View,
     pub quorum: watch::Receiver<bool>,
 }
@@ -56,7 +56,7 @@ impl Propose for Direct {
 
 /// Remembers what was prepared and kept.
 #[derive(Default)]
-pub struct Memory {
+pub(super) struct Memory {
     pub kept: Mutex<Vec<(Key, Option<Value>)>>,
     pub prepared: Mutex<Vec<(Key, Option<Value>)>>,
     /// What edits were made from, where nobody ordered them.
@@ -159,11 +159,11 @@ impl Usages for Echo {
 }
 
 /// Nobody listens there.
-pub const CLOSED: u16 = 9;
+pub(crate) const CLOSED: u16 = 9;
 
-pub struct Server {
+pub(super) struct Server {
     pub address: SocketAddr,
-    pub ca_pem: String,
+    pub(crate) ca_pem: String,
     pub view: View,
     pub documents: Arc<Memory>,
     pub quorum: watch::Sender<bool>,
@@ -181,7 +181,7 @@ impl Drop for Server {
 }
 
 impl Server {
-    pub async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let view = View::default();
         let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(gaggle_model::now());
         let controllers: [&dyn Controller; 2] = [&NamespaceController, &AccessController];
@@ -229,12 +229,12 @@ impl Server {
         Self { address, ca_pem, view, documents, quorum, revoked, router, state, stop }
     }
 
-    pub fn stop(&self) {
+    pub(super) fn stop(&self) {
         self.stop.cancel();
     }
 
     /// Writes a kubeconfig into `home`.
-    pub fn write_kubeconfig(&self, home: &Path) {
+    pub(super) fn write_kubeconfig(&self, home: &Path) {
         std::fs::write(home.join("ca.pem"), &self.ca_pem).unwrap();
         let config = format!(
             "apiVersion: v1\nkind: Config\ncurrent-context: t\n\
@@ -247,7 +247,7 @@ impl Server {
     }
 
     /// Plays a controller or an agent: writes an object's status.
-    pub fn set_status(&self, key: &Key, status: Value) {
+    pub(crate) fn set_status(&self, key: &Key, status: Value) {
         let uid = self.view.read(|store| store.get(key).unwrap().uid().to_owned());
         let write = Write::Status { key: key.clone(), uid, status, seen: None };
         self.view.write(|store| store.apply(&write.into())).unwrap();
@@ -256,7 +256,7 @@ impl Server {
 
 impl Server {
     /// Plays the leader where it judges definitions.
-    pub fn play_definitions(&self) -> tokio::task::JoinHandle<()> {
+    pub(crate) fn play_definitions(&self) -> tokio::task::JoinHandle<()> {
         let view = self.view.clone();
         tokio::spawn(async move {
             let mut bell = view.subscribe();
@@ -278,7 +278,7 @@ impl Server {
     }
 
     /// Plays the agents: pods that are to end do so at once.
-    pub fn play_agent(&self) -> tokio::task::JoinHandle<()> {
+    pub(crate) fn play_agent(&self) -> tokio::task::JoinHandle<()> {
         let view = self.view.clone();
         tokio::spawn(async move {
             let mut bell = view.subscribe();
@@ -301,7 +301,7 @@ impl Server {
     }
 }
 
-pub fn certificate() -> (rustls::ServerConfig, String) {
+pub(super) fn certificate() -> (rustls::ServerConfig, String) {
     let signed = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
     let key = rustls::pki_types::PrivateKeyDer::try_from(signed.signing_key.serialize_der()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -311,6 +311,6 @@ pub fn certificate() -> (rustls::ServerConfig, String) {
         .with_no_client_auth()
         .with_single_cert(vec![signed.cert.der().clone()], key)
         .unwrap();
-    config.alpn_protocols = crate::http::serve::alpn();
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     (config, signed.cert.pem())
 }

@@ -17,9 +17,9 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 /// Longer than anything takes on a busy machine; only a hang reaches it.
-pub const DEADLINE: Duration = Duration::from_secs(120);
+pub(super) const DEADLINE: Duration = Duration::from_secs(120);
 
-pub fn put_pod(server: &Server, name: &str, node: Option<&str>, container: Value) {
+pub(crate) fn put_pod(server: &Server, name: &str, node: Option<&str>, container: Value) {
     let key = Key::new(Resource::fixed("pods"), "default", name);
     let mut containers = vec![json!({"name": "main", "image": "i"})];
     containers[0].as_object_mut().unwrap().extend(container.as_object().unwrap().clone());
@@ -131,10 +131,10 @@ async fn kubectl_forwards_ports_by_websocket_and_by_spdy() {
     }
 }
 
-pub type Socket = WebSocketStream<TlsStream<TcpStream>>;
+pub(super) type Socket = WebSocketStream<TlsStream<TcpStream>>;
 
 impl Server {
-    pub async fn socket(&self, path: &str, protocols: &str) -> Result<Socket, Error> {
+    pub(super) async fn socket(&self, path: &str, protocols: &str) -> Result<Socket, Error> {
         let url = format!("wss://{}/api/v1/namespaces/default/pods/{path}", self.address);
         let mut request = url.into_client_request().unwrap();
         let headers = request.headers_mut();
@@ -156,7 +156,7 @@ impl Server {
 }
 
 /// The next message with something in it, but for pings; `None` at the end.
-pub async fn next(socket: &mut Socket) -> Option<Vec<u8>> {
+pub(super) async fn next(socket: &mut Socket) -> Option<Vec<u8>> {
     loop {
         let message = tokio::time::timeout(DEADLINE, socket.next()).await.expect("a message");
         match message {
@@ -169,7 +169,7 @@ pub async fn next(socket: &mut Socket) -> Option<Vec<u8>> {
 }
 
 /// The code with which the server closes; what it says before is passed over.
-pub async fn close_code(socket: &mut Socket) -> u16 {
+pub(crate) async fn close_code(socket: &mut Socket) -> u16 {
     loop {
         match tokio::time::timeout(DEADLINE, socket.next()).await.expect("an end") {
             Some(Ok(Message::Close(Some(frame)))) => return frame.code.into(),
@@ -179,7 +179,7 @@ pub async fn close_code(socket: &mut Socket) -> u16 {
     }
 }
 
-pub async fn send(socket: &mut Socket, bytes: &[u8]) {
+pub(super) async fn send(socket: &mut Socket, bytes: &[u8]) {
     socket.send(Message::Binary(bytes.to_vec().into())).await.unwrap();
 }
 

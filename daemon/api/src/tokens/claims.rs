@@ -40,7 +40,7 @@ pub(super) struct Claims {
 }
 
 impl Claims {
-    pub fn to_json(&self) -> Value {
+    pub(super) fn to_json(&self) -> Value {
         let Self { holder, audiences, issued, expires, id } = self;
         let mut claims = json!({"aud": audiences, "iat": issued, "nbf": issued, "exp": expires, "jti": id});
         match holder {
@@ -63,7 +63,7 @@ impl Claims {
     }
 
     /// `None` for what was not written by [`Claims::to_json`].
-    pub fn of(claims: &Value) -> Option<Self> {
+    pub(super) fn of(claims: &Value) -> Option<Self> {
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let holder = match claims["iss"].as_str()? {
             USER_ISSUER => {

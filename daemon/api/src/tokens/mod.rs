@@ -13,9 +13,11 @@ mod user;
 pub use admin::AdminToken;
 pub use claims::{Holder, Issued};
 pub use gaggle_base::accounts::{Account, BoundTo};
-pub use revoked::{REVOKED, Revocations, last_issue, revocation_key, superseded};
+pub use revoked::Revocations;
+pub(crate) use revoked::{REVOKED, last_issue, revocation_key, superseded};
 pub use signed::SigningKey;
-pub use user::{ANONYMOUS, AUTHENTICATED, Authenticate, MASTERS, Tokens, UNAUTHENTICATED, User};
+pub(crate) use user::{ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED};
+pub use user::{Authenticate, Tokens, User};
 
 use claims::Claims;
 use gaggle_base::accounts::{PodTokens, TokenSpec};
@@ -28,7 +30,7 @@ use sha2::{Digest, Sha256};
 use std::fmt;
 
 /// What every token for the API itself is for; those that clients ask for without saying what for are for it.
-pub const AUDIENCE: &str = "https://kubernetes.default.svc.cluster.local";
+pub(crate) const AUDIENCE: &str = "https://kubernetes.default.svc.cluster.local";
 
 /// For how long a token is good that ends with its Secret or its account: a hundred years.
 const ENDLESS_S: i64 = 100 * 365 * 24 * 3600;
@@ -59,7 +61,7 @@ impl TokenKeeper {
     }
 
     /// A token of a ServiceAccount for these audiences; for the API itself where there are none.
-    pub fn for_account(&self, account: Account, mut audiences: Vec<String>, seconds: u32) -> Issued {
+    pub(crate) fn for_account(&self, account: Account, mut audiences: Vec<String>, seconds: u32) -> Issued {
         if audiences.is_empty() {
             audiences.push(AUDIENCE.to_owned());
         }
@@ -75,7 +77,7 @@ impl TokenKeeper {
     }
 
     /// The user of a token that is for one of these audiences, and for which of them.
-    pub fn review(&self, token: &str, audiences: &[&str]) -> Option<(User, Vec<String>)> {
+    pub(crate) fn review(&self, token: &str, audiences: &[&str]) -> Option<(User, Vec<String>)> {
         if let Some(user) = self.fixed.authenticate(token) {
             return audiences.contains(&AUDIENCE).then(|| (user, vec![AUDIENCE.to_owned()]));
         }
@@ -180,7 +182,7 @@ fn user_of(store: &Store, account: &Account, token_id: &str) -> Option<User> {
 }
 
 /// The groups that the user of a ServiceAccount is in, beside that of everybody.
-pub fn service_account_groups(namespace: &str) -> Vec<String> {
+pub(crate) fn service_account_groups(namespace: &str) -> Vec<String> {
     vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")]
 }
 

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// The ConfigMap's place.
-pub const REVOKED: (&str, &str) = ("kube-system", "gaggle-revoked-users");
+pub(crate) const REVOKED: (&str, &str) = ("kube-system", "gaggle-revoked-users");
 
 /// What this desktop has heard of beside what is in its view.
 #[derive(Clone, Debug, Default)]
@@ -41,7 +41,7 @@ impl Revocations {
         last_issue(ordered.into_iter().flat_map(|data| data.keys()).chain(unordered.keys()), user)
     }
 
-    pub fn is_revoked(&self, store: &Store, user: &str, issue: u32) -> bool {
+    pub(crate) fn is_revoked(&self, store: &Store, user: &str, issue: u32) -> bool {
         issue <= self.last(store, user)
     }
 
@@ -51,20 +51,20 @@ impl Revocations {
     }
 
     /// The issue that a user's tokens belong to now.
-    pub fn current_issue(&self, store: &Store, user: &str) -> u32 {
+    pub(crate) fn current_issue(&self, store: &Store, user: &str) -> u32 {
         self.last(store, user).saturating_add(1)
     }
 }
 
 /// The last issue of a user's tokens that these keys revoke; 0 if they revoke none.
-pub fn last_issue<'a>(keys: impl Iterator<Item = &'a String>, user: &str) -> u32 {
+pub(crate) fn last_issue<'a>(keys: impl Iterator<Item = &'a String>, user: &str) -> u32 {
     let user = written(user);
     let issues = keys.filter_map(|key| issue_of(key)).filter(|(of, _)| *of == user);
     issues.map(|(_, issue)| issue).max().unwrap_or(0)
 }
 
 /// The key in the ConfigMap for one issue of a user's tokens.
-pub fn revocation_key(user: &str, issue: u32) -> String {
+pub(crate) fn revocation_key(user: &str, issue: u32) -> String {
     format!("{}.{issue}", written(user))
 }
 
@@ -75,7 +75,7 @@ fn issue_of(key: &str) -> Option<(&str, u32)> {
 }
 
 /// The keys that are not the last of their user: what they revoke, a later one does.
-pub fn superseded<'a>(keys: impl Iterator<Item = &'a str> + Clone) -> impl Iterator<Item = &'a str> {
+pub(crate) fn superseded<'a>(keys: impl Iterator<Item = &'a str> + Clone) -> impl Iterator<Item = &'a str> {
     let mut last: BTreeMap<&str, u32> = BTreeMap::new();
     for (user, issue) in keys.clone().filter_map(issue_of) {
         let newest = last.entry(user).or_default();

@@ -5,12 +5,12 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
 /// Whoever is in this group may do everything, whatever the store holds or lacks.
-pub const MASTERS: &str = "system:masters";
+pub(crate) const MASTERS: &str = "system:masters";
 /// Everybody who has shown who it is.
-pub const AUTHENTICATED: &str = "system:authenticated";
+pub(crate) const AUTHENTICATED: &str = "system:authenticated";
 /// Everybody else.
-pub const UNAUTHENTICATED: &str = "system:unauthenticated";
-pub const ANONYMOUS: &str = "system:anonymous";
+pub(crate) const UNAUTHENTICATED: &str = "system:unauthenticated";
+pub(crate) const ANONYMOUS: &str = "system:anonymous";
 
 /// Who a token belongs to, in the words of Kubernetes' authorization.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,12 +20,12 @@ pub struct User {
     /// Empty where the name says it all.
     pub uid: String,
     /// What else is known, such as the pod that asks.
-    pub extra: BTreeMap<String, Vec<String>>,
+    pub(crate) extra: BTreeMap<String, Vec<String>>,
 }
 
 impl User {
     /// As reviews show it.
-    pub fn to_info(&self) -> Value {
+    pub(crate) fn to_info(&self) -> Value {
         let mut info = json!({"username": self.name, "groups": self.groups});
         if !self.uid.is_empty() {
             info["uid"] = self.uid.as_str().into();

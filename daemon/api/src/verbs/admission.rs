@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// Fills what the namespace and the class say about a pod that does not say it itself.
-pub fn complete(state: &ApiState, kind: &Kind, object: &mut Value) -> Result<(), ApiError> {
+pub(crate) fn complete(state: &ApiState, kind: &Kind, object: &mut Value) -> Result<(), ApiError> {
     if kind.is("", "PersistentVolumeClaim") {
         return default_class(state, object);
     }
@@ -55,7 +55,7 @@ fn default_class(state: &ApiState, object: &mut Value) -> Result<(), ApiError> {
 }
 
 /// Whether the namespace allows a new object, and what has to be written together with it.
-pub fn admit(state: &ApiState, kind: &Kind, object: &Value) -> Result<Vec<Write>, ApiError> {
+pub(crate) fn admit(state: &ApiState, kind: &Kind, object: &Value) -> Result<Vec<Write>, ApiError> {
     if kind.is("scheduling.k8s.io", "PriorityClass") {
         return check_class(state, kind, object).map(|()| Vec::new());
     }
@@ -90,7 +90,7 @@ pub fn admit(state: &ApiState, kind: &Kind, object: &Value) -> Result<Vec<Write>
 
 /// Whether the namespace allows a change of an object, and what has to be written together with it: for what the object
 /// takes more than before.
-pub fn admit_change(
+pub(crate) fn admit_change(
     state: &ApiState,
     kind: &Kind,
     before: &Value,
@@ -125,7 +125,7 @@ pub fn admit_change(
 }
 
 /// Whether Pod Security allows a change of a pod, by whichever subresource.
-pub fn check_pod_change(
+pub(crate) fn check_pod_change(
     state: &ApiState,
     kind: &Kind,
     before: &Value,

@@ -14,19 +14,19 @@ use serde_json::Value;
 
 /// Which part of a request's status somebody writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub(crate) enum Answer {
     /// Whether it is approved or denied.
     Approval,
     /// The certificate, or that there will be none.
     Certificate,
 }
 
-pub fn is_request(kind: &Kind) -> bool {
+pub(crate) fn is_request(kind: &Kind) -> bool {
     kind.is(GROUP, KIND)
 }
 
 /// Notes who asks for a certificate, whatever the request says of that.
-pub fn note_requester(kind: &Kind, user: &User, object: &mut Value) {
+pub(crate) fn note_requester(kind: &Kind, user: &User, object: &mut Value) {
     if !is_request(kind) {
         return;
     }
@@ -40,7 +40,7 @@ pub fn note_requester(kind: &Kind, user: &User, object: &mut Value) {
 }
 
 /// The status that `desired` has of the part that is answered, and `current` of the other one, checked.
-pub fn answered(answer: Answer, current: &Value, desired: &Value, problems: &mut Problems) -> Value {
+pub(crate) fn answered(answer: Answer, current: &Value, desired: &Value, problems: &mut Problems) -> Value {
     let mut object = current.clone();
     let status = child(&mut object, "status");
     let written: &[&str] = match answer {
@@ -75,7 +75,7 @@ fn is_decision(condition: &Value) -> bool {
 }
 
 /// Whether somebody may speak for the signer that a request names, beside writing the request's status.
-pub fn authorize(
+pub(crate) fn authorize(
     state: &ApiState,
     user: &User,
     answer: Answer,

@@ -17,7 +17,7 @@ use std::time::Duration;
 const ORDER: Duration = Duration::from_secs(30);
 
 /// One write of one object.
-pub struct Pending<'a> {
+pub(crate) struct Pending<'a> {
     pub kind: &'a Kind,
     pub key: Key,
     /// `None`: the object is removed.
@@ -29,16 +29,16 @@ pub struct Pending<'a> {
     pub expect: Expect,
     pub intent: Intent,
     /// What happens together with it or not at all; not without an order.
-    pub charges: Vec<Write>,
+    pub(crate) charges: Vec<Write>,
     /// It was judged by, or compared with, what is ordered, and may not merge with what others write elsewhere meanwhile: not
     /// without an order.
-    pub is_judged: bool,
+    pub(crate) is_judged: bool,
     pub run: Run,
 }
 
 /// What a write is to the documents that every desktop keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Intent {
+pub(crate) enum Intent {
     /// Somebody wishes the object to be so.
     Desired,
     /// Somebody wishes the object to be gone.
@@ -49,7 +49,7 @@ pub enum Intent {
 
 /// A write that took place.
 #[derive(Debug)]
-pub struct Done {
+pub(crate) struct Done {
     /// As stored, with its new revision; for a removal what was removed.
     pub object: Value,
     /// Set where the write could only be kept.
@@ -57,7 +57,7 @@ pub struct Done {
 }
 
 #[derive(Debug)]
-pub enum CommitError {
+pub(crate) enum CommitError {
     /// Somebody was faster; the caller may compute the write again.
     Refused(Refused),
     Failed(ApiError),
@@ -70,7 +70,7 @@ impl From<ApiError> for CommitError {
 }
 
 impl CommitError {
-    pub fn into_api(self, kind: &Kind) -> ApiError {
+    pub(crate) fn into_api(self, kind: &Kind) -> ApiError {
         match self {
             Self::Refused(refused) => ApiError::refused(kind, &refused),
             Self::Failed(error) => error,
@@ -79,7 +79,7 @@ impl CommitError {
 }
 
 /// Brings a write into order, or keeps it as intent when nobody can order it now.
-pub async fn commit(state: &ApiState, pending: Pending<'_>) -> Result<Done, CommitError> {
+pub(crate) async fn commit(state: &ApiState, pending: Pending<'_>) -> Result<Done, CommitError> {
     let Pending { kind, key, object, before, base, expect, intent, charges, is_judged, run } = pending;
     let shown = object.as_ref().or(before).cloned().unwrap_or_default();
     if shown.to_string().len() > BODY_BYTES {

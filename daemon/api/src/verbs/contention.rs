@@ -11,18 +11,18 @@ const TURN: Duration = Duration::from_secs(10);
 /// Between two tries, so that the view has what the others wrote; drawn, so that they do not come back together.
 const PAUSE_MS: std::ops::Range<u64> = 10..60;
 
-pub struct Patience {
+pub(crate) struct Patience {
     until: Instant,
 }
 
 impl Patience {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { until: Instant::now() + TURN }
     }
 
     /// Whether a write is to be computed anew of which only what is written together with it was refused. Comes back after
     /// a moment.
-    pub async fn is_left(&self) -> bool {
+    pub(crate) async fn is_left(&self) -> bool {
         if Instant::now() >= self.until {
             return false;
         }

@@ -32,7 +32,7 @@ const TRIES: usize = 8;
 /// Names of namespaces, which a generated name must fit as well.
 const GENERATED_PREFIX: usize = 58;
 
-pub async fn create(
+pub(crate) async fn create(
     state: &ApiState,
     target: &Target,
     query: &Query,
@@ -46,7 +46,7 @@ pub async fn create(
 }
 
 /// Creates what one manager applies, `config`, and it manages that alone.
-pub async fn apply(
+pub(crate) async fn apply(
     state: &ApiState,
     target: &Target,
     query: &Query,

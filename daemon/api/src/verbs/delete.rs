@@ -27,7 +27,7 @@ const GRACE_S: i64 = 30;
 
 /// `DeleteOptions`, from the body or the query.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub(crate) struct Options {
     /// `None` if the client leaves it open.
     propagation: Option<Propagation>,
     grace_s: Option<i64>,
@@ -37,7 +37,7 @@ pub struct Options {
 }
 
 impl Options {
-    pub fn of(query: &Query, body: &Value) -> Result<Self, ApiError> {
+    pub(crate) fn of(query: &Query, body: &Value) -> Result<Self, ApiError> {
         let either = |name: &str| match query.text(name) {
             "" => text(body, &format!("/{name}")).to_owned(),
             given => given.to_owned(),
@@ -76,7 +76,7 @@ impl Options {
     }
 
     /// What a client should know that leaves open what becomes of dependents.
-    pub fn warning(&self, kind: &Kind) -> Option<String> {
+    pub(crate) fn warning(&self, kind: &Kind) -> Option<String> {
         let warning = kind.strategy.propagation_warning;
         (self.propagation.is_none() && !warning.is_empty()).then(|| warning.to_owned())
     }
@@ -95,7 +95,7 @@ impl Options {
 
 /// What a deletion has come to.
 #[derive(Debug)]
-pub enum Deleted {
+pub(crate) enum Deleted {
     Gone(Done),
     /// Something still holds the object.
     Terminating(Done),
@@ -110,12 +110,16 @@ impl Deleted {
 }
 
 /// `DELETE` of one object.
-pub async fn delete(state: &ApiState, target: &Target, options: &Options) -> Result<Deleted, ApiError> {
+pub(crate) async fn delete(
+    state: &ApiState,
+    target: &Target,
+    options: &Options,
+) -> Result<Deleted, ApiError> {
     delete_for(Cause::Request, state, target, options).await
 }
 
 /// The deletion of a pod for the good of its desktop: what its disruption budget loses is written together with it.
-pub async fn evict(state: &ApiState, target: &Target, options: &Options) -> Result<Deleted, ApiError> {
+pub(crate) async fn evict(state: &ApiState, target: &Target, options: &Options) -> Result<Deleted, ApiError> {
     delete_for(Cause::Eviction, state, target, options).await
 }
 
@@ -274,7 +278,7 @@ fn grace_of(kind: &Kind, object: &Value, options: &Options) -> i64 {
 }
 
 /// `DELETE` of a collection: every object that the selectors name. The list of what was deleted.
-pub async fn delete_collection(
+pub(crate) async fn delete_collection(
     state: &ApiState,
     target: &Target,
     query: &Query,

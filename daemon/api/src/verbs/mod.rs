@@ -1,14 +1,14 @@
 //! The generic read and write operations, with admission and commit.
 
-pub mod admission;
-pub mod certificates;
-pub mod commit;
-pub mod contention;
-pub mod create;
-pub mod delete;
+pub(crate) mod admission;
+pub(crate) mod certificates;
+pub(crate) mod commit;
+pub(crate) mod contention;
+pub(crate) mod create;
+pub(crate) mod delete;
 mod images;
-pub mod pod_warnings;
-pub mod read;
-pub mod service;
-pub mod update;
-pub mod workflow;
+pub(crate) mod pod_warnings;
+pub(crate) mod read;
+pub(crate) mod service;
+pub(crate) mod update;
+pub(crate) mod workflow;

@@ -14,7 +14,7 @@ use serde_json::Value;
 const MAX_PODS_CHECKED: usize = 3000;
 
 /// The warnings for an object that was written.
-pub fn warnings(state: &ApiState, target: &Target, object: &Value) -> Vec<String> {
+pub(crate) fn warnings(state: &ApiState, target: &Target, object: &Value) -> Vec<String> {
     match target.subresource {
         None if target.kind.is("", "Namespace") => state.view.read(|store| of_namespace(store, object)),
         None | Some(Subresource::EphemeralContainers) => {

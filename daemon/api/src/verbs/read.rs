@@ -28,7 +28,7 @@ const LONG: usize = 500;
 /// Objects by namespace and name.
 type Listing = BTreeMap<(String, String), Arc<Object>>;
 
-pub async fn get(
+pub(crate) async fn get(
     state: &ApiState,
     target: &Target,
     query: &Query,
@@ -44,14 +44,14 @@ pub async fn get(
 }
 
 /// The object as this desktop sees it now.
-pub fn current(state: &ApiState, target: &Target) -> Result<Arc<Object>, ApiError> {
+pub(crate) fn current(state: &ApiState, target: &Target) -> Result<Arc<Object>, ApiError> {
     let key = target.kind.key(&target.namespace, &target.name);
     let found = state.view.read(|store| store.get(&key).cloned());
     found.ok_or_else(|| ApiError::not_found(&target.kind, &target.name))
 }
 
 /// Waits until this desktop has seen the revision that the request names; `None` if it names none.
-pub async fn caught_up(view: &View, query: &Query) -> Result<Option<Revision>, ApiError> {
+pub(crate) async fn caught_up(view: &View, query: &Query) -> Result<Option<Revision>, ApiError> {
     let Some(asked) = query.number::<u64>("resourceVersion")?.filter(|asked| *asked > 0).map(Revision) else {
         return Ok(None);
     };
@@ -64,7 +64,7 @@ pub async fn caught_up(view: &View, query: &Query) -> Result<Option<Revision>, A
 
 /// A revision of which a founding of the group anew knew nothing is answered with 410: what is there now may be without
 /// what was shown with it.
-pub fn still_valid(store: &Store, asked: Option<Revision>) -> Result<(), ApiError> {
+pub(crate) fn still_valid(store: &Store, asked: Option<Revision>) -> Result<(), ApiError> {
     match asked.filter(|asked| store.has_lost(*asked)) {
         None => Ok(()),
         Some(asked) => Err(ApiError::expired(format!(
@@ -74,7 +74,7 @@ pub fn still_valid(store: &Store, asked: Option<Revision>) -> Result<(), ApiErro
     }
 }
 
-pub async fn list(
+pub(crate) async fn list(
     state: &ApiState,
     target: &Target,
     query: &Query,
@@ -168,7 +168,7 @@ fn check_revision_options(query: &Query) -> Result<bool, ApiError> {
 }
 
 /// The objects as they were at a revision: those of now, with every later change taken back.
-pub fn list_at(
+pub(crate) fn list_at(
     store: &Store,
     kind: &Kind,
     namespace: Option<&str>,
@@ -202,12 +202,12 @@ pub fn list_at(
 }
 
 /// A namespace as the view has it.
-pub fn namespace(state: &ApiState, name: &str) -> Option<Arc<Object>> {
+pub(crate) fn namespace(state: &ApiState, name: &str) -> Option<Arc<Object>> {
     let kind = gaggle_model::kinds::find("", "v1", "namespaces")?;
     state.view.read(|store| store.get(&kind.key("", name)).cloned())
 }
 
 /// The revision of an object as it stands in its JSON.
-pub fn revision_of(object: &Value) -> &str {
+pub(crate) fn revision_of(object: &Value) -> &str {
     gaggle_model::value::text(object, "/metadata/resourceVersion")
 }

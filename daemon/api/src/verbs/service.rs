@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// Gives a Service the address and node ports that it needs. `before`: what is stored under its name.
-pub fn allocate(
+pub(crate) fn allocate(
     state: &ApiState,
     kind: &Kind,
     key: &Key,
@@ -37,7 +37,7 @@ pub fn allocate(
 }
 
 /// Fills what a client left out of `after` and the Service has, and takes out what it had for its former type alone.
-pub fn keep_allocated(before: &Value, after: &mut Value) {
+pub(crate) fn keep_allocated(before: &Value, after: &mut Value) {
     let (Some(before), after) = (before.get("spec"), child(after, "spec")) else { return };
     cluster_ips(before, after);
     node_ports(before, after);

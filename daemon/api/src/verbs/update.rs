@@ -54,13 +54,13 @@ fn part_of(target: &Target) -> Part {
 }
 
 /// What a request makes of an object.
-pub struct Desired {
+pub(crate) struct Desired {
     pub object: Value,
     pub warnings: Vec<String>,
     /// Who manages what afterwards, where that is decided with the object.
     pub managers: Option<Vec<Manager>>,
     /// Whether the client named the revision, or a value, that it has read, and wants nothing else to be changed.
-    pub compares: bool,
+    pub(crate) compares: bool,
 }
 
 impl From<(Value, Vec<String>)> for Desired {
@@ -70,7 +70,7 @@ impl From<(Value, Vec<String>)> for Desired {
 }
 
 /// Who changes the object, or the part of it, that a request is about.
-pub fn author(target: &Target, query: &Query, operation: Operation) -> Result<Author, ApiError> {
+pub(crate) fn author(target: &Target, query: &Query, operation: Operation) -> Result<Author, ApiError> {
     Ok(Author {
         name: query.manager()?,
         operation,
@@ -81,7 +81,7 @@ pub fn author(target: &Target, query: &Query, operation: Operation) -> Result<Au
 
 /// `PUT`: the body is the whole object. Some kinds' are made if they are not there; the last value tells whether this
 /// one was.
-pub async fn replace(
+pub(crate) async fn replace(
     state: &ApiState,
     target: &Target,
     query: &Query,
@@ -132,7 +132,7 @@ fn collection_to_fill(state: &ApiState, target: &Target, query: &Query) -> Resul
 
 /// `PATCH`: the body is a difference. Server-side apply creates what is not there; the last value tells whether
 /// it did.
-pub async fn patch(
+pub(crate) async fn patch(
     state: &ApiState,
     target: &Target,
     query: &Query,
@@ -250,14 +250,14 @@ fn part_of_config(target: &Target, mut config: Value) -> Value {
 
 /// Whether a request brought an object into being.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Made {
+pub(crate) enum Made {
     New,
     Changed,
 }
 
 impl Made {
     /// The status code that tells it.
-    pub fn code(self) -> u16 {
+    pub(crate) fn code(self) -> u16 {
         match self {
             Self::New => 201,
             Self::Changed => 200,
@@ -275,7 +275,7 @@ fn as_invalid_patch(mut error: ApiError, validation: FieldValidation) -> ApiErro
 
 /// Computes a change from the newest object and commits it; anew when another write came between, unless the
 /// client named the revision that it means.
-pub async fn change(
+pub(crate) async fn change(
     state: &ApiState,
     target: &Target,
     query: &Query,
@@ -392,7 +392,7 @@ fn managers_after(
 }
 
 /// Whether nothing holds an object any more for which deletion was asked.
-pub fn may_go(kind: &Kind, object: &Value) -> bool {
+pub(crate) fn may_go(kind: &Kind, object: &Value) -> bool {
     let held_by_agent = kind.is("", "Pod")
         && (int(object, "/metadata/deletionGracePeriodSeconds") != Some(0) || is_running_identity(object));
     let held_by_content = kind.is("", "Namespace") && !items(object, "/spec/finalizers").is_empty();

@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 /// The fields of a Workflow's spec that still have an effect once it has started.
 const LIVE_FIELDS: [&str; 5] = ["suspend", "shutdown", "parallelism", "activeDeadlineSeconds", "ttlStrategy"];
 
-pub fn admit(state: &ApiState, kind: &Kind, object: &mut Value) -> Result<(), ApiError> {
+pub(crate) fn admit(state: &ApiState, kind: &Kind, object: &mut Value) -> Result<(), ApiError> {
     if !argo::is_built_in(kind) {
         return Ok(());
     }
@@ -47,7 +47,7 @@ pub fn admit(state: &ApiState, kind: &Kind, object: &mut Value) -> Result<(), Ap
 }
 
 /// Checks an update, and returns the writes of the action that it carries.
-pub fn admit_change(
+pub(crate) fn admit_change(
     state: &ApiState,
     kind: &Kind,
     key: &Key,
@@ -74,7 +74,7 @@ pub fn admit_change(
 }
 
 /// What a written object asks for in vain. A Workflow that has started no longer follows its spec.
-pub fn warnings(state: &ApiState, kind: &Kind, object: &Value) -> Vec<String> {
+pub(crate) fn warnings(state: &ApiState, kind: &Kind, object: &Value) -> Vec<String> {
     if !argo::is_built_in(kind) || (kind.kind == "Workflow" && !text(object, "/status/phase").is_empty()) {
         return Vec::new();
     }
@@ -87,7 +87,7 @@ fn has_nodes(kind: &Kind, form: Form) -> bool {
 }
 
 /// Adds `status.nodes` to a Workflow, or to those in a list, as they are now.
-pub fn with_nodes(view: &View, kind: &Kind, form: Form, mut answer: Value) -> Value {
+pub(crate) fn with_nodes(view: &View, kind: &Kind, form: Form, mut answer: Value) -> Value {
     let join = |workflow: &mut Value| {
         let key = kind.key(text(workflow, "/metadata/namespace"), text(workflow, "/metadata/name"));
         let uid = text(workflow, "/metadata/uid");

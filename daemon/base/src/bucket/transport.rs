@@ -21,16 +21,16 @@ const EMPTY_IN_URL: &str = "%EF%B7%90";
 const MAX_LISTING_BYTES: usize = 16 << 20;
 const MAX_ERROR_BYTES: usize = 4 << 10;
 
-pub fn escape(key: &str) -> String {
+pub(super) fn escape(key: &str) -> String {
     Vec::from_iter(key.split('/').map(|segment| if segment.is_empty() { EMPTY } else { segment })).join("/")
 }
 
-pub fn unescape(key: &str) -> String {
+pub(super) fn unescape(key: &str) -> String {
     key.replace(EMPTY, "")
 }
 
 #[derive(Clone)]
-pub struct Transport {
+pub(super) struct Transport {
     pub client: web::Client,
     /// The S3 credential and region for a request whose URL had to be changed.
     pub signer: Option<(Arc<AwsCredential>, String)>,

@@ -8,7 +8,7 @@ use kube::config::Kubeconfig;
 use std::path::{Path, PathBuf};
 
 /// Reads one file.
-pub fn read(place: &Place, file: &Path) -> Result<Kubeconfig> {
+pub(super) fn read(place: &Place, file: &Path) -> Result<Kubeconfig> {
     let text = read_kubeconfig(place, file)?;
     let mut config = Kubeconfig::from_yaml(&text)
         .with_context(|| format!("the kubeconfig {} cannot be used", file.display()))?;
@@ -28,7 +28,7 @@ pub fn read(place: &Place, file: &Path) -> Result<Kubeconfig> {
 }
 
 /// Selects a context from `--kubeconfig`, or else from all files in `$KUBECONFIG`, or else from `~/.kube/config`.
-pub fn select(place: &Place, context: &str) -> Result<Kubeconfig> {
+pub(super) fn select(place: &Place, context: &str) -> Result<Kubeconfig> {
     let files = place.kubeconfig.clone().map_or_else(default_files, |file| vec![file]);
     let mut merged = Kubeconfig::default();
     for file in &files {
@@ -57,7 +57,7 @@ fn default_files() -> Vec<PathBuf> {
 }
 
 /// The `proxy-url` of the current context's cluster.
-pub fn proxy_url(config: &Kubeconfig) -> Option<String> {
+pub(crate) fn proxy_url(config: &Kubeconfig) -> Option<String> {
     let context =
         config.contexts.iter().find(|named| Some(&named.name) == config.current_context.as_ref())?;
     let name = &context.context.as_ref()?.cluster;

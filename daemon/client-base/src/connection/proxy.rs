@@ -13,13 +13,13 @@ use tokio::net::TcpStream;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt};
 
-pub type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
+pub(super) type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
 
 /// The `tls-server-name` in every kubeconfig of a gaggle cluster.
 const GAGGLE_SERVER_NAME: &str = "gaggle";
 
 /// The kubeconfig's `proxy-url`, or else the environment's proxy if the server [is foreign](is_foreign).
-pub fn choose(config: &kube::Config, proxy_url: Option<String>) -> Result<Option<Intercept>> {
+pub(super) fn choose(config: &kube::Config, proxy_url: Option<String>) -> Result<Option<Intercept>> {
     let server = &config.cluster_url;
     if let Some(url) = proxy_url {
         // The URL may hold a password, so it is not shown.
@@ -30,18 +30,18 @@ pub fn choose(config: &kube::Config, proxy_url: Option<String>) -> Result<Option
 }
 
 /// Whether the server is neither on this computer nor a gaggle node.
-pub fn is_foreign(config: &kube::Config) -> bool {
+pub(super) fn is_foreign(config: &kube::Config) -> bool {
     let host = config.cluster_url.host().unwrap_or_default().trim_matches(['[', ']']);
     let is_local = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
     !is_local && !is_gaggle(config)
 }
 
 /// Whether the kubeconfig is one that a gaggle node wrote.
-pub fn is_gaggle(config: &kube::Config) -> bool {
+pub(crate) fn is_gaggle(config: &kube::Config) -> bool {
     config.tls_server_name.as_deref() == Some(GAGGLE_SERVER_NAME)
 }
 
-pub fn connector(config: &kube::Config, proxy: Option<Intercept>) -> Result<Connector> {
+pub(super) fn connector(config: &kube::Config, proxy: Option<Intercept>) -> Result<Connector> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_connect_timeout(config.connect_timeout);

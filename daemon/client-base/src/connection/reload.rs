@@ -18,12 +18,12 @@ use tower::{BoxError, ServiceExt, service_fn};
 struct Untrusted(#[source] BoxError);
 
 /// Where a connection's settings come from.
-pub enum Origin {
+pub(super) enum Origin {
     File(PathBuf),
     Context(String),
 }
 
-pub struct Reloading {
+pub(crate) struct Reloading {
     place: Place,
     origin: Origin,
     transport: Mutex<Transport>,
@@ -34,7 +34,7 @@ pub struct Reloading {
 impl Reloading {
     /// Reads the kubeconfig and runs its plugin, unless that was done since the failed request was `sent`. After an error the
     /// old settings stay.
-    pub async fn reload(&self, sent: Instant) {
+    pub(super) async fn reload(&self, sent: Instant) {
         let mut reloaded = self.reloaded.lock().await;
         if *reloaded > Some(sent) {
             return;

@@ -8,7 +8,7 @@ use kube::core::Status;
 use std::path::Path;
 
 /// Adds the administrator's command to a gaggle node's refusal. `login` is the one whose kubeconfig was used.
-pub fn add(status: &mut Status, login: Option<&str>) {
+pub(super) fn add(status: &mut Status, login: Option<&str>) {
     let command = |user: &str| match login {
         Some(login) => format!("sudo gaggle kubeconfig --login {login}"),
         None => format!("sudo gaggle kubeconfig --user {user}"),
@@ -37,7 +37,7 @@ fn refused_user(message: &str) -> Option<&str> {
 }
 
 /// For a user who cannot read a daemon's data directory.
-pub fn for_closed_directory() -> String {
+pub(crate) fn for_closed_directory() -> String {
     for_login(&platform::login_name().unwrap_or_else(|| "LOGIN".into()), Logins::here().own(None).is_some())
 }
 
@@ -53,7 +53,7 @@ fn for_login(login: &str, has_kubeconfig: bool) -> String {
 }
 
 /// Whether the user has probably overlooked root's daemon, which is the usual one on a lab's desktop.
-pub fn is_roots_daemon_meant(place: &Place) -> bool {
+pub(crate) fn is_roots_daemon_meant(place: &Place) -> bool {
     place.data_dir.is_none()
         && !gaggle_base::platform::is_root()
         && (Path::new(ROOT_DATA_DIR).exists() || Logins::here().own(None).is_some())

@@ -48,7 +48,7 @@ const MAX_ANNOTATION_BYTES: usize = 256 << 10;
 /// Somebody else may change the object between reading and patching it; then its new state counts.
 const MAX_ATTEMPTS: usize = 5;
 
-pub async fn run(place: &Place, args: ApplyArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: ApplyArgs) -> anyhow::Result<()> {
     if !args.manifests.is_given() {
         return Err(Usage("no manifest given: use gaggle apply -f FILE".into()).into());
     }

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 ///
 /// With the objects' type it is a strategic merge patch, which merges some lists by key. Without it is a JSON merge
 /// patch, to which lists are single values.
-pub fn three_way(last: &Value, modified: &Value, live: &Value, of: Option<Node<'_>>) -> Option<Value> {
+pub(crate) fn three_way(last: &Value, modified: &Value, live: &Value, of: Option<Node<'_>>) -> Option<Value> {
     let patch = object(last, modified.as_object()?, live, of);
     (!patch.is_empty()).then_some(Value::Object(patch))
 }
@@ -183,7 +183,7 @@ fn by_key<'a>(list: &'a [Value], key: &str) -> Option<ByKey<'a>> {
 }
 
 /// A new value has no field to take away: null there would be taken for one.
-pub fn without_nulls(value: &Value) -> Value {
+pub(crate) fn without_nulls(value: &Value) -> Value {
     match value {
         Value::Object(fields) => fields
             .iter()

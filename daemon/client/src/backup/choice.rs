@@ -10,7 +10,7 @@ use std::collections::HashSet;
 ///
 /// # Errors
 /// The backups are of several clusters. One that records no cluster goes with any.
-pub fn newest(backups: &[(String, Series)]) -> anyhow::Result<Vec<&str>> {
+pub(super) fn newest(backups: &[(String, Series)]) -> anyhow::Result<Vec<&str>> {
     let mut seen = HashSet::new();
     let clusters = backups.iter().filter_map(|(_, series)| series.cluster.as_ref());
     let clusters: Vec<&ClusterUid> = clusters.filter(|cluster| seen.insert(*cluster)).collect();
@@ -37,7 +37,7 @@ fn newest_among<'a>(backups: impl Iterator<Item = &'a (String, Series)>) -> Vec<
 }
 
 /// Removes from a backup what a newer one has, or knows to be deleted.
-pub fn remove_superseded(older: &mut Manifest, newer: &Series) {
+pub(crate) fn remove_superseded(older: &mut Manifest, newer: &Series) {
     older.objects.retain(|saved| !newer.covers(saved.home(), saved.kind()));
     older.secrets.retain(|secret| !newer.covers(&secret.namespace, super::secrets::KIND));
     older.volumes.retain(|volume| !newer.covers(&volume.namespace, CLAIM));

@@ -22,7 +22,7 @@ use std::path::{Component, Path, PathBuf};
 use std::{fmt, fs};
 
 /// The bytes of these parts of a file.
-pub fn content(
+pub(super) fn content(
     repository: Repository,
     parts: Vec<(u64, Option<String>)>,
 ) -> impl Stream<Item = anyhow::Result<Vec<u8>>> + Send + 'static {
@@ -61,7 +61,7 @@ impl Source for SavedFile<'_> {
 }
 
 /// `only` is `[NAMESPACE/]VOLUME[:PATH]`.
-pub async fn run(
+pub(super) async fn run(
     repository: &Repository,
     index: &Index,
     dir: &Path,

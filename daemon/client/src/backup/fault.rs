@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::{fmt, io};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub(super) enum Fault {
     Missing,
     Damaged,
     /// The disk fails to deliver it.
@@ -16,19 +16,19 @@ pub enum Fault {
 }
 
 impl Fault {
-    pub fn of(self, key: &str) -> Unusable {
+    pub(super) fn of(self, key: &str) -> Unusable {
         Unusable { key: key.into(), fault: self }
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unusable {
+pub(super) struct Unusable {
     pub key: String,
     pub fault: Fault,
 }
 
 impl Unusable {
-    pub fn is_refused(&self) -> bool {
+    pub(super) fn is_refused(&self) -> bool {
         matches!(self.fault, Fault::Refused(_))
     }
 }
@@ -48,7 +48,7 @@ impl std::error::Error for Unusable {}
 
 /// A bucket's server has stayed away for so long that the command gives up.
 #[derive(Debug)]
-pub struct Outage(pub io::Error);
+pub(super) struct Outage(pub io::Error);
 
 impl fmt::Display for Outage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -59,7 +59,7 @@ impl fmt::Display for Outage {
 impl std::error::Error for Outage {}
 
 /// `strangers` are the files in a restore's target that the backup lacks.
-pub fn ensure_unmixed(strangers: &[PathBuf]) -> anyhow::Result<()> {
+pub(crate) fn ensure_unmixed(strangers: &[PathBuf]) -> anyhow::Result<()> {
     let Some(first) = strangers.iter().min() else { return Ok(()) };
     anyhow::bail!(
         "it was filled from another backup, or written to, and is now a mixture: it keeps files that this backup \
@@ -70,11 +70,11 @@ pub fn ensure_unmixed(strangers: &[PathBuf]) -> anyhow::Result<()> {
 }
 
 /// Whether an error is one that [`remedy`] answers.
-pub fn is_damage(error: &anyhow::Error) -> bool {
+pub(super) fn is_damage(error: &anyhow::Error) -> bool {
     error.downcast_ref::<Unusable>().is_some_and(|file| !file.is_refused())
 }
 
-pub fn remedy(repository: &Repository) -> String {
+pub(super) fn remedy(repository: &Repository) -> String {
     format!(
         "`gaggle backup {repository} --repair` repairs the damage, as far as a cluster still has the files"
     )

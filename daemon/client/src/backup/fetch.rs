@@ -18,7 +18,7 @@ struct Wanted<'a> {
     size: u64,
 }
 
-pub fn is_unreadable(details: &Details) -> bool {
+pub(crate) fn is_unreadable(details: &Details) -> bool {
     details.shortage.as_ref().is_some_and(|shortage| shortage.copies == 0)
 }
 
@@ -44,7 +44,7 @@ fn wanted<'a>(pieces: &Pieces, files: &'a [File]) -> Vec<Wanted<'a>> {
 
 /// Writes the pieces of these files that were found missing or damaged. Returns why some could not be read, by their
 /// hashes. A failure of the repository ends the work.
-pub async fn copy_pieces(
+pub(crate) async fn copy_pieces(
     pieces: &mut Pieces<'_>,
     root: &Remote<'_>,
     files: &[File],

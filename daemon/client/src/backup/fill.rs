@@ -58,7 +58,7 @@ impl Failures {
 }
 
 /// With `all_workloads`, it also creates those that mount an incomplete volume.
-pub async fn run(
+pub(super) async fn run(
     connection: &Connection,
     repository: &Repository,
     index: &Index,

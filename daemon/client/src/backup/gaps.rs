@@ -4,7 +4,7 @@ use super::objects::BACKUP_FILES;
 use std::fmt;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Gap<'a> {
+pub(super) enum Gap<'a> {
     /// The files of a claim that is not a shared volume.
     Claim { namespace: &'a str, name: &'a str },
     /// The files of a PersistentVolume without a claim.
@@ -30,7 +30,7 @@ impl fmt::Display for Gap<'_> {
 
 impl Gap<'_> {
     /// What makes the next backup complete.
-    pub fn remedy_for_backup(&self) -> String {
+    pub(crate) fn remedy_for_backup(&self) -> String {
         match self {
             Self::Claim { namespace, name } => format!(
                 "dump its data into a shared volume, and exclude the claim with \
@@ -44,7 +44,7 @@ impl Gap<'_> {
         }
     }
 
-    pub fn remedy_for_restore(&self) -> &'static str {
+    pub(crate) fn remedy_for_restore(&self) -> &'static str {
         match self {
             Self::Claim { .. } => "unless its storage outlived the cluster, load its data from a dump",
             Self::Volume(_) | Self::Kind(_) | Self::Secrets(_) => {

@@ -13,7 +13,7 @@ use std::collections::HashMap;
 use std::fmt;
 
 /// Content of which at least one copy is intact.
-pub struct Stored<T> {
+pub(super) struct Stored<T> {
     pub content: T,
     pub bytes: Vec<u8>,
     /// What is wrong with the other copy.
@@ -21,21 +21,21 @@ pub struct Stored<T> {
 }
 
 impl<T> Stored<T> {
-    pub fn warn_of_fault(&self, repository: &Repository) {
+    pub(crate) fn warn_of_fault(&self, repository: &Repository) {
         if let Some(fault) = &self.fault {
             eprintln!("Warning: {fault}, but its other copy is intact; {}", remedy(repository));
         }
     }
 }
 
-pub struct Index {
+pub(super) struct Index {
     pub manifest: Manifest,
     /// Backups of release 0.3.0 have none, and no second copies.
-    pub has_checksum: bool,
+    pub(crate) has_checksum: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Unreadable {
+pub(super) enum Unreadable {
     Format(u32),
     Unusable(Unusable),
 }
@@ -75,7 +75,7 @@ impl Index {
         Ok(Self { manifest, has_checksum })
     }
 
-    pub async fn read(
+    pub(super) async fn read(
         repository: &Repository,
         name: &str,
     ) -> anyhow::Result<Result<Stored<Self>, Unreadable>> {
@@ -101,7 +101,11 @@ impl Index {
     }
 
     /// Finishes a backup, once its pieces are durable.
-    pub async fn write(repository: &Repository, name: &str, manifest: &Manifest) -> anyhow::Result<()> {
+    pub(super) async fn write(
+        repository: &Repository,
+        name: &str,
+        manifest: &Manifest,
+    ) -> anyhow::Result<()> {
         let bytes = checksum::encode(manifest)?;
         ensure!(
             Self::decode(name, &bytes).is_ok(),
@@ -114,7 +118,7 @@ impl Index {
         repository.sync()
     }
 
-    pub async fn listing(
+    pub(super) async fn listing(
         &self,
         repository: &Repository,
         volume: &Volume,
@@ -134,7 +138,7 @@ impl Index {
     }
 
     /// A volume's files, for a restore.
-    pub async fn files(&self, repository: &Repository, volume: &Volume) -> anyhow::Result<Vec<File>> {
+    pub(super) async fn files(&self, repository: &Repository, volume: &Volume) -> anyhow::Result<Vec<File>> {
         let listing = self.listing(repository, volume).await?.context("its list of files is lost")?;
         listing.warn_of_fault(repository);
         Ok(listing.content)

@@ -14,13 +14,13 @@ use std::path::Path;
 use std::sync::Once;
 use std::time::{Duration, SystemTime};
 
-pub const PRUNE: &str = "prune";
+pub(crate) const PRUNE: &str = "prune";
 const RENEWAL: Duration = Duration::from_secs(60);
 /// A deletion that begins within this time of a renewal ends before the expiry, even through an outage.
 const VALIDITY: Duration = Duration::from_secs(5 * 60);
-pub const EXPIRY: Duration = Duration::from_secs(20 * 60);
+pub(crate) const EXPIRY: Duration = Duration::from_secs(20 * 60);
 
-pub struct Lock<'a> {
+pub(super) struct Lock<'a> {
     repository: &'a Repository,
     name: String,
     /// In a directory.
@@ -48,13 +48,13 @@ fn create(top: &Path, purpose: &str) -> io::Result<(String, File)> {
     Ok((name, file))
 }
 
-pub fn has_purpose(name: &str, purpose: &str) -> bool {
+pub(crate) fn has_purpose(name: &str, purpose: &str) -> bool {
     name.split('.').next() == Some(purpose)
 }
 
 impl<'a> Lock<'a> {
     /// Shows other commands that `work` is under way.
-    pub async fn hold<T>(
+    pub(super) async fn hold<T>(
         repository: &'a Repository,
         purpose: &str,
         work: impl AsyncFnOnce(&Self) -> anyhow::Result<T>,
@@ -110,7 +110,7 @@ impl<'a> Lock<'a> {
     }
 
     /// Fails if other commands may have taken this one for killed.
-    pub fn ensure_unbroken(&self) -> anyhow::Result<()> {
+    pub(crate) fn ensure_unbroken(&self) -> anyhow::Result<()> {
         ensure!(
             self.renewed.get().elapsed().unwrap_or_default() < VALIDITY,
             "the lock in {} was not renewed in time; repeat the command",
@@ -120,7 +120,7 @@ impl<'a> Lock<'a> {
     }
 
     /// The names of the locks of other running commands. Removes those of killed ones.
-    pub async fn others(&self) -> anyhow::Result<Vec<String>> {
+    pub(super) async fn others(&self) -> anyhow::Result<Vec<String>> {
         self.renew().await?;
         let mut locks = self.repository.list(LOCKS).await?;
         let own = locks.remove(&self.name).with_context(|| {
@@ -152,7 +152,7 @@ impl<'a> Lock<'a> {
     }
 
     /// After this, no piece is deleted while the lock is held.
-    pub async fn await_pruning(&self) -> anyhow::Result<()> {
+    pub(crate) async fn await_pruning(&self) -> anyhow::Result<()> {
         let warning = Once::new();
         while let Some(other) = self.others().await?.iter().find(|name| has_purpose(name, PRUNE)) {
             warning.call_once(|| {
@@ -164,7 +164,7 @@ impl<'a> Lock<'a> {
     }
 
     /// Removes what killed commands were writing, unless a running one may be writing it.
-    pub async fn remove_temporary_files(&self) -> anyhow::Result<()> {
+    pub(crate) async fn remove_temporary_files(&self) -> anyhow::Result<()> {
         let keys = self.repository.temporary_files()?;
         if !keys.is_empty() && self.others().await?.is_empty() {
             for key in keys {
@@ -177,7 +177,7 @@ impl<'a> Lock<'a> {
     }
 }
 
-pub fn advice_if_killed(name: &str) -> String {
+pub(crate) fn advice_if_killed(name: &str) -> String {
     format!("if that command was killed, {LOCKS}/{name} expires within {} minutes", EXPIRY.as_secs() / 60)
 }
 

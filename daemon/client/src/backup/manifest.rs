@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::fmt;
 
-pub const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 1;
 
 /// A line of a volume's listing.
-pub type File = (Entry, Details);
+pub(super) type File = (Entry, Details);
 
 #[derive(Default, Serialize, Deserialize)]
-pub struct Manifest {
+pub(super) struct Manifest {
     pub format: u32,
     #[serde(flatten)]
     pub series: Series,
@@ -26,7 +26,7 @@ pub struct Manifest {
     pub volumes: Vec<Volume>,
     /// The PersistentVolumes that had files, but no claim through which to read them.
     #[serde(default)]
-    pub unclaimed: Vec<String>,
+    pub(crate) unclaimed: Vec<String>,
     /// The Secrets that are encrypted or left out. Others are among the objects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<Protected>,
@@ -34,18 +34,18 @@ pub struct Manifest {
 
 /// What a backup is of. Only a backup of the same series replaces it in full.
 #[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Series {
+pub(super) struct Series {
     /// `None` if the program or the node was too old to tell.
     pub cluster: Option<ClusterUid>,
     /// `None` for the whole cluster.
     pub namespace: Option<String>,
     /// The kinds that its user was not allowed to list.
     #[serde(default)]
-    pub unlisted: Vec<String>,
+    pub(crate) unlisted: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct ClusterUid(pub String);
+pub(super) struct ClusterUid(pub String);
 
 impl fmt::Display for ClusterUid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -55,14 +55,14 @@ impl fmt::Display for ClusterUid {
 
 impl Series {
     /// Whether a backup of this series has all such objects that existed.
-    pub fn covers(&self, namespace: &str, kind: &str) -> bool {
+    pub(super) fn covers(&self, namespace: &str, kind: &str) -> bool {
         self.namespace.as_ref().is_none_or(|own| own == namespace)
             && self.unlisted.iter().all(|it| it != kind)
     }
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Volume {
+pub(super) struct Volume {
     pub namespace: String,
     pub name: String,
     /// The hash of its list of files: a JSON array of [`Listed`], parents first.
@@ -73,7 +73,7 @@ pub struct Volume {
 }
 
 impl Manifest {
-    pub fn summary(&self) -> String {
+    pub(super) fn summary(&self) -> String {
         let bytes = HumanBytes(self.volumes.iter().map(|volume| volume.bytes).sum());
         let mut summary =
             format!("objects: {}, volumes: {} ({bytes})", self.objects.len(), self.volumes.len());
@@ -89,14 +89,14 @@ impl Manifest {
     }
 
     /// The claims whose files belong into the backup, but were not in a shared volume.
-    pub fn claims_without_files(&self) -> impl Iterator<Item = &Saved> {
+    pub(crate) fn claims_without_files(&self) -> impl Iterator<Item = &Saved> {
         let claims = self.objects.iter().filter(|saved| saved.is_claim_with_files() && !saved.is_excluded());
         claims.filter(|claim| {
             !self.volumes.iter().any(|it| it.namespace == claim.namespace() && it.name == claim.name())
         })
     }
 
-    pub fn gaps(&self) -> impl Iterator<Item = Gap<'_>> {
+    pub(super) fn gaps(&self) -> impl Iterator<Item = Gap<'_>> {
         let claims = self.claims_without_files();
         let claims = claims.map(|claim| Gap::Claim { namespace: claim.namespace(), name: claim.name() });
         let kinds = self.series.unlisted.iter().filter(|kind| !is_administrators(kind));
@@ -109,17 +109,17 @@ impl Manifest {
 
 impl Volume {
     /// `NAMESPACE/NAME`.
-    pub fn full_name(&self) -> String {
+    pub(super) fn full_name(&self) -> String {
         format!("{}/{}", self.namespace, self.name)
     }
 
     /// A file of the volume, for messages.
-    pub fn describe(&self, path: &str) -> String {
+    pub(super) fn describe(&self, path: &str) -> String {
         format!("{}:{}", self.full_name(), printable(&path_of(path)))
     }
 
     /// Reports the wanted files that the backup lacks.
-    pub fn report_missing(&self, is_wanted: impl Fn(&str) -> bool, tally: &mut Tally) {
+    pub(crate) fn report_missing(&self, is_wanted: impl Fn(&str) -> bool, tally: &mut Tally) {
         for path in self.missing.iter().filter(|path| is_wanted(path)) {
             let file = self.describe(path);
             tally.note::<()>(Err(anyhow!(
@@ -130,16 +130,16 @@ impl Volume {
 }
 
 /// The hashes and sizes of a file's pieces.
-pub fn pieces_of(entry: &Entry) -> impl Iterator<Item = (&str, u64)> {
+pub(crate) fn pieces_of(entry: &Entry) -> impl Iterator<Item = (&str, u64)> {
     let parts = entry.parts.iter().filter(|_| entry.kind == Kind::File);
     parts.filter_map(|(size, hash)| Some((hash.as_deref()?, *size)))
 }
 
-pub fn all_pieces(files: &[File]) -> impl Iterator<Item = (&str, u64)> {
+pub(crate) fn all_pieces(files: &[File]) -> impl Iterator<Item = (&str, u64)> {
     files.iter().flat_map(|(entry, _)| pieces_of(entry))
 }
 
-pub fn encode_listing(files: Vec<File>) -> serde_json::Result<Vec<u8>> {
+pub(crate) fn encode_listing(files: Vec<File>) -> serde_json::Result<Vec<u8>> {
     // Inode numbers differ between snapshots. Without them, an unchanged volume has an unchanged listing.
     let mut numbers = HashMap::new();
     let listed = files.into_iter().map(|(entry, mut details)| {

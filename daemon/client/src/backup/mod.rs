@@ -115,7 +115,7 @@ Examples:
   gaggle restore /media/usb/lab
   gaggle restore /media/usb/lab --to files --only data:results";
 
-pub async fn backup(place: &Place, args: BackupArgs) -> anyhow::Result<()> {
+pub(crate) async fn backup(place: &Place, args: BackupArgs) -> anyhow::Result<()> {
     let repository = Repository::parse(&args.location)?;
     let namespace = args.namespace.as_deref();
     if args.prune {
@@ -138,7 +138,7 @@ pub async fn backup(place: &Place, args: BackupArgs) -> anyhow::Result<()> {
     }
 }
 
-pub async fn restore(place: &Place, args: RestoreArgs) -> anyhow::Result<()> {
+pub(crate) async fn restore(place: &Place, args: RestoreArgs) -> anyhow::Result<()> {
     let repository = Repository::parse(&args.location)?;
     let names = finished_backups(&repository).await?;
     if args.list {

@@ -4,11 +4,11 @@ use super::objects::{Saved, Stage};
 use serde_json::Value;
 
 /// A claim's namespace and name.
-pub type ClaimName<'a> = (&'a str, &'a str);
+pub(crate) type ClaimName<'a> = (&'a str, &'a str);
 
 /// The workloads that may mount one of these claims, and the webhooks that they may serve, which would refuse other
 /// objects without their servers.
-pub fn held_back<'a>(all: &'a [Saved], claims: &[ClaimName]) -> Vec<&'a Saved> {
+pub(crate) fn held_back<'a>(all: &'a [Saved], claims: &[ClaimName]) -> Vec<&'a Saved> {
     let workloads = all.iter().filter(|saved| saved.stage() == Stage::Workloads && !saved.is_finished());
     let workloads: Vec<_> =
         workloads.filter(|saved| claims.iter().any(|claim| may_mount(saved, *claim, all))).collect();

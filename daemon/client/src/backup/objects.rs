@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// With `false` on a claim or a PersistentVolume, backups leave its files out.
-pub const BACKUP_FILES: &str = "gaggle.dev/backup-files";
+pub(crate) const BACKUP_FILES: &str = "gaggle.dev/backup-files";
 /// They describe the running cluster, whoever wrote them, or are not stored.
 const TRANSIENT: [&str; 6] =
     ["Event", "Node", "Lease", "CertificateSigningRequest", "ComponentStatus", "LocalSubjectAccessReview"];
@@ -25,12 +25,12 @@ const WORKLOADS: [&str; 10] = [
 ];
 /// The cluster creates some objects of these kinds itself, and does not record that a user has edited them.
 const EDITED: [&str; 3] = ["Namespace", "ServiceAccount", "StorageClass"];
-pub const CLAIM: &str = "PersistentVolumeClaim";
+pub(crate) const CLAIM: &str = "PersistentVolumeClaim";
 const VOLUME: &str = "PersistentVolume";
 
 /// An object as the API showed it.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Saved {
+pub(super) struct Saved {
     /// The API path at which it is created.
     pub collection: String,
     pub object: Value,
@@ -38,7 +38,7 @@ pub struct Saved {
 
 /// The order of a restore. Volumes are filled before workloads start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stage {
+pub(super) enum Stage {
     Definitions,
     Configuration,
     Claims,
@@ -48,21 +48,21 @@ pub enum Stage {
 }
 
 /// Whether the objects of a kind are worth listing.
-pub fn is_lasting(kind: &str) -> bool {
+pub(crate) fn is_lasting(kind: &str) -> bool {
     !TRANSIENT.contains(&kind)
 }
 
-pub fn is_administrators(kind: &str) -> bool {
+pub(crate) fn is_administrators(kind: &str) -> bool {
     ADMINISTRATORS.contains(&kind)
 }
 
 /// Whether a client has created the object.
-pub fn is_managed(object: &Value) -> bool {
+pub(super) fn is_managed(object: &Value) -> bool {
     object["metadata"]["managedFields"].as_array().is_some_and(|managers| !managers.is_empty())
 }
 
 /// The namespace that all objects are in, or are. A whole cluster has several.
-pub fn only_namespace(objects: &[Saved]) -> Option<&str> {
+pub(crate) fn only_namespace(objects: &[Saved]) -> Option<&str> {
     let mut names = objects.iter().map(Saved::home);
     names.next().filter(|first| !first.is_empty() && names.all(|name| name == *first))
 }
@@ -85,31 +85,31 @@ fn contains(present: &Value, wanted: &Value) -> bool {
 }
 
 impl Saved {
-    pub fn kind(&self) -> &str {
+    pub(super) fn kind(&self) -> &str {
         self.object["kind"].as_str().unwrap_or_default()
     }
 
-    pub fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &str {
         self.object["metadata"]["name"].as_str().unwrap_or_default()
     }
 
-    pub fn namespace(&self) -> &str {
+    pub(super) fn namespace(&self) -> &str {
         self.object["metadata"]["namespace"].as_str().unwrap_or_default()
     }
 
     /// The namespace that the object is in, or is.
-    pub fn home(&self) -> &str {
+    pub(super) fn home(&self) -> &str {
         if self.kind() == "Namespace" { self.name() } else { self.namespace() }
     }
 
     /// `KIND [NAMESPACE/]NAME`, for messages.
-    pub fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let slash = if self.namespace().is_empty() { "" } else { "/" };
         format!("{} {}{slash}{}", self.kind(), self.namespace(), self.name())
     }
 
     /// Whether a new cluster would not get it from a controller. The claims of a StatefulSet count, for their files.
-    pub fn is_users(&self) -> bool {
+    pub(super) fn is_users(&self) -> bool {
         let metadata = &self.object["metadata"];
         let mut owners = metadata["ownerReferences"].as_array().into_iter().flatten();
         match self.kind() {
@@ -122,14 +122,14 @@ impl Saved {
     }
 
     /// The files of a served volume are not the cluster's: they stay with their source.
-    pub fn is_claim_with_files(&self) -> bool {
+    pub(crate) fn is_claim_with_files(&self) -> bool {
         self.kind() == CLAIM
             && self.object["status"]["phase"] == "Bound"
             && self.object["spec"]["storageClassName"] != SERVED_DRIVER
     }
 
     /// Whether it is a volume whose files have outlived their claim, and are not about to be deleted.
-    pub fn is_unclaimed_volume(&self) -> bool {
+    pub(crate) fn is_unclaimed_volume(&self) -> bool {
         let metadata = &self.object["metadata"];
         let has_files = match self.object["status"]["phase"].as_str() {
             Some("Released") => self.object["spec"]["persistentVolumeReclaimPolicy"] != "Delete",
@@ -140,19 +140,19 @@ impl Saved {
         self.kind() == VOLUME && has_files && metadata["deletionTimestamp"].is_null()
     }
 
-    pub fn is_excluded(&self) -> bool {
+    pub(crate) fn is_excluded(&self) -> bool {
         self.object["metadata"]["annotations"][BACKUP_FILES] == "false"
     }
 
     /// Whether an object in the cluster has all that a restore would give it, apart from metadata.
-    pub fn is_contained_in(&self, present: &Value, all: &[Self]) -> bool {
+    pub(crate) fn is_contained_in(&self, present: &Value, all: &[Self]) -> bool {
         let mut wanted = self.for_new_cluster(all);
         remove(&mut wanted, "", |name| name == "metadata");
         contains(present, &wanted)
     }
 
     /// Creating it again would repeat its work, and overwrite its results.
-    pub fn is_finished(&self) -> bool {
+    pub(super) fn is_finished(&self) -> bool {
         let status = &self.object["status"];
         let is_final = |condition: &Value| {
             condition["status"] == "True" && matches!(condition["type"].as_str(), Some("Complete" | "Failed"))
@@ -164,7 +164,7 @@ impl Saved {
         }
     }
 
-    pub fn stage(&self) -> Stage {
+    pub(super) fn stage(&self) -> Stage {
         match self.kind() {
             "CustomResourceDefinition" | "Namespace" => Stage::Definitions,
             CLAIM => Stage::Claims,
@@ -177,7 +177,7 @@ impl Saved {
     }
 
     /// The object without what the old cluster assigned. `all` are the backup's objects.
-    pub fn for_new_cluster(&self, all: &[Self]) -> Value {
+    pub(crate) fn for_new_cluster(&self, all: &[Self]) -> Value {
         let mut object = self.object.clone();
         remove(&mut object, "", |name| name == "status");
         remove(&mut object, "/metadata", |name| {

@@ -12,9 +12,9 @@ use futures::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet};
 
-pub const RECORD: &str = "pieces/checked.json";
+pub(crate) const RECORD: &str = "pieces/checked.json";
 /// How much unchanged content an ordinary run reads again.
-pub const REREAD_BYTES: u64 = 1 << 30;
+pub(crate) const REREAD_BYTES: u64 = 1 << 30;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Record {
@@ -31,7 +31,7 @@ impl Record {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Reading {
+pub(crate) enum Reading {
     All,
     /// What has changed, and this many bytes of the rest.
     ChangedAnd(u64),
@@ -45,7 +45,7 @@ enum State {
     Unusable(Unusable),
 }
 
-pub struct Pieces<'a> {
+pub(crate) struct Pieces<'a> {
     pub repository: &'a Repository,
     reading: Reading,
     /// As they were at the start.
@@ -61,7 +61,7 @@ pub struct Pieces<'a> {
 }
 
 impl<'a> Pieces<'a> {
-    pub async fn open(repository: &'a Repository, reading: Reading) -> anyhow::Result<Self> {
+    pub(super) async fn open(repository: &'a Repository, reading: Reading) -> anyhow::Result<Self> {
         let stamps = repository.pieces().await?;
         let mut record = Record::read(repository).await?;
         record.pieces.retain(|(hash, stamp)| stamps.get(hash) == Some(stamp));
@@ -88,7 +88,7 @@ impl<'a> Pieces<'a> {
     }
 
     /// Finds the state of the pieces with these hashes and sizes, unless it is known.
-    pub async fn check(
+    pub(super) async fn check(
         &mut self,
         name: &str,
         pieces: impl Iterator<Item = (&str, u64)>,
@@ -138,24 +138,24 @@ impl<'a> Pieces<'a> {
     }
 
     /// What [`Self::check`] has found wrong with a piece.
-    pub fn fault(&self, hash: &str) -> Option<&Unusable> {
+    pub(super) fn fault(&self, hash: &str) -> Option<&Unusable> {
         match self.states.get(hash) {
             Some((_, State::Unusable(file))) => Some(file),
             _ => None,
         }
     }
 
-    pub fn has_faults(&self) -> bool {
+    pub(super) fn has_faults(&self) -> bool {
         self.states.values().any(|(_, state)| matches!(state, State::Unusable(_)))
     }
 
-    pub fn note_written(&mut self, hash: &str, size: u64) {
+    pub(super) fn note_written(&mut self, hash: &str, size: u64) {
         self.replaced += usize::from(self.stamps.contains_key(hash));
         self.states.insert(hash.into(), (size, State::Written));
     }
 
     /// Writes each copy of a listing that is not intact. Returns its hash.
-    pub async fn store_listing(&mut self, bytes: &[u8]) -> anyhow::Result<String> {
+    pub(super) async fn store_listing(&mut self, bytes: &[u8]) -> anyhow::Result<String> {
         let hash = blake3::hash(bytes).to_string();
         for key in listing_keys(&hash) {
             if let Err(file) = self.repository.get_checked(&key, &hash).await? {
@@ -171,20 +171,20 @@ impl<'a> Pieces<'a> {
         self.states.values().filter(|(_, state)| is_counted(state)).map(|(size, _)| size).sum()
     }
 
-    pub fn unread_bytes(&self) -> u64 {
+    pub(super) fn unread_bytes(&self) -> u64 {
         self.bytes(|state| matches!(state, State::Unread))
     }
 
-    pub fn read_bytes(&self) -> u64 {
+    pub(super) fn read_bytes(&self) -> u64 {
         self.bytes(|state| matches!(state, State::Read))
     }
 
-    pub fn written_bytes(&self) -> u64 {
+    pub(super) fn written_bytes(&self) -> u64 {
         self.bytes(|state| matches!(state, State::Written))
     }
 
     /// Makes sure that the intact pieces are still there, and records them for the next run.
-    pub async fn finish(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn finish(&mut self) -> anyhow::Result<()> {
         let now = self.repository.pieces().await?;
         let intact = self.states.iter().filter(|(_, (_, state))| !matches!(state, State::Unusable(_)));
         for (hash, size) in intact.map(|(hash, (size, _))| (hash, size)).chain(&self.listings) {

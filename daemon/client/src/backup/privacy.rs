@@ -12,12 +12,12 @@ use tempfile::NamedTempFile;
 const MAX_KEY_FILE_BYTES: u64 = 128;
 
 /// Whether only its owner can read a new file there. On a file system without modes, such as exFAT, the mount decides.
-pub fn is_private(dir: &Path) -> anyhow::Result<bool> {
+pub(super) fn is_private(dir: &Path) -> anyhow::Result<bool> {
     let probe = NamedTempFile::new_in(dir).and_then(|file| file.as_file().metadata());
     Ok(!platform::is_public(&probe.with_context(|| format!("cannot write in {}", dir.display()))?))
 }
 
-pub fn read_key(file: &Path) -> anyhow::Result<Key> {
+pub(super) fn read_key(file: &Path) -> anyhow::Result<Key> {
     let mut text = Vec::new();
     let read = File::open(file).and_then(|file| file.take(MAX_KEY_FILE_BYTES).read_to_end(&mut text));
     read.with_context(|| format!("cannot read the key file {}", file.display()))?;
@@ -28,7 +28,7 @@ pub fn read_key(file: &Path) -> anyhow::Result<Key> {
 }
 
 /// The key for a new backup. The file is created if it is missing, and must be private.
-pub fn read_or_create_key(file: &Path) -> anyhow::Result<Key> {
+pub(crate) fn read_or_create_key(file: &Path) -> anyhow::Result<Key> {
     let (shown, path) = (file.display(), std::path::absolute(file)?);
     let advice = "keep it apart from the backup, with the mode 0600";
     if let (false, Some(dir), Some(name)) = (path.exists(), path.parent(), path.file_name()) {

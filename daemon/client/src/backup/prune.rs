@@ -17,7 +17,7 @@ use std::collections::{HashMap, HashSet};
 use std::fmt::Display;
 
 /// The backups to remove.
-pub enum Selection<'a> {
+pub(super) enum Selection<'a> {
     /// Those of one cluster that are older than the newest `keep` complete ones of their series. With a namespace, only
     /// backups of it. Without a cluster, the location must have only one.
     AllBut {
@@ -38,7 +38,11 @@ struct Plan {
     bytes: u64,
 }
 
-pub async fn run(repository: &Repository, selection: &Selection<'_>, is_dry_run: bool) -> anyhow::Result<()> {
+pub(super) async fn run(
+    repository: &Repository,
+    selection: &Selection<'_>,
+    is_dry_run: bool,
+) -> anyhow::Result<()> {
     if is_dry_run {
         let plan = Plan::make(repository, selection).await?;
         plan.backups.iter().for_each(|name| say(&format!("would remove backup {name}")));

@@ -18,7 +18,7 @@ use gaggle_client_base::failure;
 use indicatif::HumanBytes;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-pub async fn run(
+pub(super) async fn run(
     connection: &Connection,
     repository: &Repository,
     namespace: Option<&str>,

@@ -20,19 +20,19 @@ use std::time::SystemTime;
 use std::{fmt, io};
 
 /// The second copies of indexes and listings. Release 0.3.0 does not look there.
-pub const COPIES: &str = "copies";
-pub const LOCKS: &str = "locks";
+pub(crate) const COPIES: &str = "copies";
+pub(crate) const LOCKS: &str = "locks";
 const INDEXES: &str = "backups";
 
 #[derive(Clone)]
-pub enum Repository {
+pub(super) enum Repository {
     Directory(PathBuf),
     Bucket { bucket: Arc<Bucket>, name: String, prefix: String },
 }
 
 /// What is known of a file without reading it. Writing to the file changes it; decay of the disk does not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stamp {
+pub(super) struct Stamp {
     pub size: u64,
     pub modified: (u64, u32),
     /// The inode's time, which a program cannot set back.
@@ -65,19 +65,19 @@ impl fmt::Display for Repository {
     }
 }
 
-pub fn is_hash(name: &str) -> bool {
+pub(crate) fn is_hash(name: &str) -> bool {
     blake3::Hash::from_hex(name).is_ok()
 }
 
-pub fn piece_key(hash: &str) -> String {
+pub(crate) fn piece_key(hash: &str) -> String {
     format!("pieces/{}/{hash}", hash.get(..1).unwrap_or_default())
 }
 
-pub fn index_keys(name: &str) -> [String; 2] {
+pub(crate) fn index_keys(name: &str) -> [String; 2] {
     [INDEXES, COPIES].map(|dir| format!("{dir}/{name}.json"))
 }
 
-pub fn listing_keys(hash: &str) -> [String; 2] {
+pub(crate) fn listing_keys(hash: &str) -> [String; 2] {
     [piece_key(hash), format!("{COPIES}/{hash}")]
 }
 
@@ -91,7 +91,7 @@ fn directories() -> impl Iterator<Item = String> {
 }
 
 impl Repository {
-    pub fn parse(location: &OsStr) -> anyhow::Result<Self> {
+    pub(super) fn parse(location: &OsStr) -> anyhow::Result<Self> {
         match location.to_str().and_then(|text| text.split_once("://")) {
             Some(("s3", rest)) => {
                 let (name, path) = rest.split_once('/').unwrap_or((rest, ""));
@@ -107,7 +107,7 @@ impl Repository {
     }
 
     /// Makes a directory ready for writing. Its parent must exist, or an unmounted disk would go unnoticed.
-    pub fn prepare(&self) -> anyhow::Result<()> {
+    pub(super) fn prepare(&self) -> anyhow::Result<()> {
         let Self::Directory(top) = self else { return Ok(()) };
         let parent = top.parent().unwrap_or(top);
         ensure!(parent.is_dir(), "there is no directory {}; mount its disk, or create it", parent.display());
@@ -118,7 +118,7 @@ impl Repository {
     }
 
     /// Whether it is known that no other user can read what is written. That is never so in a bucket or on Windows.
-    pub fn is_private(&self) -> anyhow::Result<bool> {
+    pub(super) fn is_private(&self) -> anyhow::Result<bool> {
         match self {
             Self::Directory(top) if cfg!(unix) => super::privacy::is_private(top),
             _ => Ok(false),
@@ -126,7 +126,7 @@ impl Repository {
     }
 
     /// The names of the backups, oldest first.
-    pub async fn backups(&self) -> anyhow::Result<Vec<String>> {
+    pub(super) async fn backups(&self) -> anyhow::Result<Vec<String>> {
         let mut names = BTreeSet::new();
         for dir in [INDEXES, COPIES] {
             // A Mac leaves files named `._NAME` on a foreign disk.
@@ -137,7 +137,7 @@ impl Repository {
     }
 
     /// By their hashes.
-    pub async fn pieces(&self) -> anyhow::Result<HashMap<String, Stamp>> {
+    pub(super) async fn pieces(&self) -> anyhow::Result<HashMap<String, Stamp>> {
         let mut pieces = HashMap::new();
         for dir in piece_directories() {
             let files = self.list(&dir).await?.into_iter();
@@ -147,7 +147,7 @@ impl Repository {
     }
 
     /// The keys of the temporary files of writes that are under way, or were killed.
-    pub fn temporary_files(&self) -> anyhow::Result<Vec<String>> {
+    pub(crate) fn temporary_files(&self) -> anyhow::Result<Vec<String>> {
         let Self::Directory(top) = self else { return Ok(Vec::new()) };
         let mut keys = Vec::new();
         for dir in directories() {
@@ -159,7 +159,7 @@ impl Repository {
     }
 
     /// The files directly in a directory, by their names.
-    pub async fn list(&self, dir: &str) -> anyhow::Result<HashMap<String, Stamp>> {
+    pub(super) async fn list(&self, dir: &str) -> anyhow::Result<HashMap<String, Stamp>> {
         let files = match self {
             Self::Directory(top) => {
                 let dir = top.join(dir);
@@ -185,7 +185,7 @@ impl Repository {
     }
 
     /// The inner error concerns this file alone; after the outer one, there is no point in reading others.
-    pub async fn get(&self, key: &str) -> anyhow::Result<Result<Vec<u8>, Unusable>> {
+    pub(super) async fn get(&self, key: &str) -> anyhow::Result<Result<Vec<u8>, Unusable>> {
         let bytes = match self {
             Self::Directory(top) => tokio::fs::read(top.join(key)).await,
             Self::Bucket { bucket, prefix, .. } => {
@@ -205,7 +205,11 @@ impl Repository {
     }
 
     /// As [`Self::get`], for content with this hash.
-    pub async fn get_checked(&self, key: &str, hash: &str) -> anyhow::Result<Result<Vec<u8>, Unusable>> {
+    pub(crate) async fn get_checked(
+        &self,
+        key: &str,
+        hash: &str,
+    ) -> anyhow::Result<Result<Vec<u8>, Unusable>> {
         if !is_hash(hash) {
             return Ok(Err(Fault::Missing.of(key)));
         }
@@ -216,12 +220,12 @@ impl Repository {
         Ok(self.get(key).await?.and_then(check))
     }
 
-    pub async fn read_piece(&self, hash: &str) -> anyhow::Result<Result<Vec<u8>, Unusable>> {
+    pub(crate) async fn read_piece(&self, hash: &str) -> anyhow::Result<Result<Vec<u8>, Unusable>> {
         self.get_checked(&piece_key(hash), hash).await
     }
 
     /// The key appears only with its whole content.
-    pub async fn put(&self, key: &str, bytes: Vec<u8>) -> anyhow::Result<()> {
+    pub(super) async fn put(&self, key: &str, bytes: Vec<u8>) -> anyhow::Result<()> {
         let written = match self {
             Self::Directory(top) => {
                 let top = top.clone();
@@ -237,7 +241,7 @@ impl Repository {
     }
 
     /// Succeeds also if there is no such file.
-    pub async fn delete(&self, key: &str) -> anyhow::Result<()> {
+    pub(super) async fn delete(&self, key: &str) -> anyhow::Result<()> {
         let deleted = match self {
             Self::Directory(top) => tokio::fs::remove_file(top.join(key)).await,
             Self::Bucket { bucket, prefix, .. } => {
@@ -252,7 +256,7 @@ impl Repository {
     }
 
     /// Makes all writes and deletions so far durable.
-    pub fn sync(&self) -> anyhow::Result<()> {
+    pub(super) fn sync(&self) -> anyhow::Result<()> {
         let Self::Directory(top) = self else { return Ok(()) };
         for dir in directories().chain([String::new()]) {
             match platform::sync_directory(&top.join(dir)) {

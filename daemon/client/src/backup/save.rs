@@ -20,7 +20,7 @@ use gaggle_client_base::failure::Tally;
 use indicatif::HumanBytes;
 use std::time::Duration;
 
-pub async fn run(
+pub(super) async fn run(
     connection: &Connection,
     repository: &Repository,
     namespace: Option<&str>,
@@ -51,7 +51,7 @@ pub async fn run(
 }
 
 /// Returns the backup's name, which no other has, even one that ends in the same second.
-pub async fn write_index(repository: &Repository, manifest: &Manifest) -> anyhow::Result<String> {
+pub(crate) async fn write_index(repository: &Repository, manifest: &Manifest) -> anyhow::Result<String> {
     loop {
         let name = next_name(repository.backups().await?.last());
         let write = async |lock: &Lock| {

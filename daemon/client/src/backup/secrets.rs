@@ -8,14 +8,14 @@ use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
 use k8s_openapi::ByteString;
 use serde::{Deserialize, Serialize};
 
-pub const KIND: &str = "Secret";
+pub(super) const KIND: &str = "Secret";
 const NONCE_BYTES: usize = 24;
 
-pub struct Key(pub [u8; 32]);
+pub(super) struct Key(pub [u8; 32]);
 
 /// A Secret that is not among a backup's objects.
 #[derive(Serialize, Deserialize)]
-pub struct Protected {
+pub(super) struct Protected {
     pub namespace: String,
     pub name: String,
     /// A nonce, and the [`Saved`] object as JSON under XChaCha20-Poly1305. `None` if it was left out.
@@ -41,7 +41,7 @@ impl Key {
 }
 
 /// Takes the Secrets out of the objects. Without a key only their names stay.
-pub fn protect(manifest: &mut Manifest, key: Option<&Key>) -> anyhow::Result<()> {
+pub(crate) fn protect(manifest: &mut Manifest, key: Option<&Key>) -> anyhow::Result<()> {
     for secret in manifest.objects.extract_if(.., |saved| saved.kind() == KIND) {
         let encrypted = key.map(|key| key.encrypt(&secret)).transpose()?;
         manifest.secrets.push(Protected {
@@ -54,7 +54,7 @@ pub fn protect(manifest: &mut Manifest, key: Option<&Key>) -> anyhow::Result<()>
 }
 
 /// Puts the Secrets that the key decrypts back among the objects.
-pub fn decrypt(manifest: &mut Manifest, key: &Key) {
+pub(crate) fn decrypt(manifest: &mut Manifest, key: &Key) {
     manifest.secrets.retain(|secret| {
         let Some(saved) = secret.encrypted.as_ref().and_then(|it| key.decrypt(it)) else { return true };
         manifest.objects.push(saved);
@@ -63,7 +63,7 @@ pub fn decrypt(manifest: &mut Manifest, key: &Key) {
 }
 
 /// `NAMESPACE/NAME` of the first few, for messages. `None` if there are none.
-pub fn names<'a>(secrets: impl Iterator<Item = &'a Protected>) -> Option<String> {
+pub(super) fn names<'a>(secrets: impl Iterator<Item = &'a Protected>) -> Option<String> {
     const SHOWN: usize = 5;
     let all: Vec<_> = secrets.map(|secret| format!("{}/{}", secret.namespace, secret.name)).collect();
     let more = if all.len() > SHOWN { format!(" and {} more", all.len() - SHOWN) } else { String::new() };

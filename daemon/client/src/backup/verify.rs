@@ -9,7 +9,7 @@ use crate::say;
 use anyhow::{anyhow, ensure};
 use gaggle_client_base::failure::{self, Tally};
 
-pub async fn run(repository: &Repository, stored: &Stored<Index>) -> anyhow::Result<()> {
+pub(super) async fn run(repository: &Repository, stored: &Stored<Index>) -> anyhow::Result<()> {
     let index = &stored.content;
     let mut tally = Tally::default();
     let mut is_intact = true;

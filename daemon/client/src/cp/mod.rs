@@ -57,7 +57,7 @@ fn in_pod(text: &str) -> Option<(&str, &str)> {
     })
 }
 
-pub async fn run(place: &Place, args: CpArgs) -> Result<()> {
+pub(crate) async fn run(place: &Place, args: CpArgs) -> Result<()> {
     let (pod, path, is_download) = match (in_pod(&args.source), in_pod(&args.destination)) {
         (Some((pod, path)), None) => (pod, path, true),
         (None, Some((pod, path))) => (pod, path, false),

@@ -10,14 +10,14 @@ use std::path::{Component, Path, PathBuf};
 use tar::EntryType;
 
 #[derive(Debug, PartialEq)]
-pub enum Found {
+pub(super) enum Found {
     Files,
     /// The archive is empty, or the source is a symbolic link.
     Nothing,
 }
 
 /// Writes the archive's member `name` to `target`, and what is below it below `target`.
-pub fn unpack(archive: impl Read, name: &Path, target: &Path) -> Result<Found> {
+pub(super) fn unpack(archive: impl Read, name: &Path, target: &Path) -> Result<Found> {
     let mut archive = tar::Archive::new(io::BufReader::new(archive));
     let found = unpack_entries(&mut archive, name, target)?;
     // The sender pads its archive, and must not find the stream closed.

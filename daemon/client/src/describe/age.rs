@@ -3,10 +3,10 @@
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-pub use gaggle_client_base::text::span;
+pub(crate) use gaggle_client_base::text::span;
 
 /// The span between a time of the API and now; `<unknown>` for no time.
-pub fn since(time: &Value, now: Timestamp) -> String {
+pub(crate) fn since(time: &Value, now: Timestamp) -> String {
     match time.as_str().and_then(|text| text.parse::<Timestamp>().ok()) {
         Some(time) => span(now.as_second() - time.as_second()),
         None => "<unknown>".to_owned(),

@@ -11,7 +11,7 @@ const MAX_EVENTS: usize = 50;
 
 /// Adds the events of `object`, oldest first. An event of an earlier object of the same name is not about it;
 /// events about nodes name the node in place of its uid.
-pub fn add(page: &mut Page, object: &Value, mut events: Vec<Value>, now: Timestamp) {
+pub(super) fn add(page: &mut Page, object: &Value, mut events: Vec<Value>, now: Timestamp) {
     let uid = text(&object["metadata"]["uid"]);
     let name = text(&object["metadata"]["name"]);
     events.retain(|event| {

@@ -7,7 +7,7 @@ use serde_json::Value;
 /// Deeper values are shown as JSON in one line.
 const MAX_LEVEL: usize = 12;
 
-pub fn describe(page: &mut Page, object: &Value) {
+pub(super) fn describe(page: &mut Page, object: &Value) {
     page.metadata(object);
     page.some(0, "API Version", &object["apiVersion"]);
     page.some(0, "Kind", &object["kind"]);

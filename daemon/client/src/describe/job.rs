@@ -9,7 +9,7 @@ use super::workload::count;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-pub fn describe(page: &mut Page, job: &Value, now: Timestamp) {
+pub(super) fn describe(page: &mut Page, job: &Value, now: Timestamp) {
     let (spec, status) = (&job["spec"], &job["status"]);
     page.metadata(job);
     page.pair(0, "Selector", selector_of(job).unwrap_or_else(|| "<none>".to_owned()));

@@ -43,7 +43,7 @@ Examples:
   gaggle describe node pc3
   gaggle describe job/skim";
 
-pub async fn run(place: &Place, args: DescribeArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: DescribeArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     let catalogue = Catalogue::read(&connection).await?;
     let targets = parse_targets(&catalogue, &args.what)?;

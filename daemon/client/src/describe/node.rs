@@ -7,7 +7,7 @@ use gaggle_sched::state::is_final_phase;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-pub fn describe(page: &mut Page, node: &Value, pods: &[Value], now: Timestamp) {
+pub(super) fn describe(page: &mut Page, node: &Value, pods: &[Value], now: Timestamp) {
     let (spec, status) = (&node["spec"], &node["status"]);
     page.metadata(node);
     page.some(0, "Created", &node["metadata"]["creationTimestamp"]);

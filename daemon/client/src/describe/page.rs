@@ -26,19 +26,19 @@ enum Line {
 
 /// What is to be printed, in order.
 #[derive(Debug, Default)]
-pub struct Page(Vec<Line>);
+pub(super) struct Page(Vec<Line>);
 
 impl Page {
-    pub fn head(&mut self, level: usize, key: &str) {
+    pub(super) fn head(&mut self, level: usize, key: &str) {
         self.pair(level, key, "");
     }
 
-    pub fn pair(&mut self, level: usize, key: &str, value: impl Into<String>) {
+    pub(super) fn pair(&mut self, level: usize, key: &str, value: impl Into<String>) {
         self.0.push(Line::Pair { level, key: key.to_owned(), value: value.into() });
     }
 
     /// A pair, unless there is no value.
-    pub fn some(&mut self, level: usize, key: &str, value: &Value) {
+    pub(super) fn some(&mut self, level: usize, key: &str, value: &Value) {
         let value = text(value);
         if !value.is_empty() {
             self.pair(level, key, value);
@@ -46,18 +46,18 @@ impl Page {
     }
 
     /// One value a line, or `<none>`.
-    pub fn lines(&mut self, level: usize, key: &str, values: impl IntoIterator<Item = String>) {
+    pub(super) fn lines(&mut self, level: usize, key: &str, values: impl IntoIterator<Item = String>) {
         let mut values = values.into_iter();
         self.pair(level, key, values.next().unwrap_or_else(|| "<none>".to_owned()));
         self.0.extend(values.map(Line::More));
     }
 
-    pub fn table(&mut self, level: usize, rows: Vec<Vec<String>>) {
+    pub(super) fn table(&mut self, level: usize, rows: Vec<Vec<String>>) {
         self.0.push(Line::Table { level, rows });
     }
 
     /// What every object has.
-    pub fn metadata(&mut self, object: &Value) {
+    pub(super) fn metadata(&mut self, object: &Value) {
         let metadata = &object["metadata"];
         self.pair(0, "Name", text(&metadata["name"]));
         self.some(0, "Namespace", &metadata["namespace"]);
@@ -72,7 +72,7 @@ impl Page {
     }
 
     /// A table of a status' conditions.
-    pub fn conditions(&mut self, conditions: &Value) {
+    pub(super) fn conditions(&mut self, conditions: &Value) {
         let Some(conditions) = conditions.as_array().filter(|conditions| !conditions.is_empty()) else {
             return;
         };
@@ -84,7 +84,7 @@ impl Page {
         self.table(1, rows);
     }
 
-    pub fn print(&self, out: &mut impl Write) -> io::Result<()> {
+    pub(super) fn print(&self, out: &mut impl Write) -> io::Result<()> {
         let mut column = 0;
         for (index, line) in self.0.iter().enumerate() {
             match line {
@@ -144,7 +144,7 @@ fn continued(value: &str, column: usize) -> String {
 }
 
 /// The entries of a mapping, one a line.
-pub fn map_lines(map: &Value, between: &str) -> Vec<String> {
+pub(crate) fn map_lines(map: &Value, between: &str) -> Vec<String> {
     map.as_object()
         .into_iter()
         .flatten()

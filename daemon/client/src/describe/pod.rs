@@ -4,7 +4,7 @@ use super::super::table::{labels_text, text};
 use super::page::{Page, map_lines};
 use serde_json::Value;
 
-pub fn describe(page: &mut Page, pod: &Value) {
+pub(super) fn describe(page: &mut Page, pod: &Value) {
     let (spec, status) = (&pod["spec"], &pod["status"]);
     page.metadata(pod);
     page.some(0, "Service Account", &spec["serviceAccountName"]);
@@ -59,7 +59,7 @@ fn waits_for(status: &Value) -> Option<String> {
     Some(said.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": "))
 }
 
-pub fn controlled_by(page: &mut Page, object: &Value) {
+pub(crate) fn controlled_by(page: &mut Page, object: &Value) {
     let owners = object["metadata"]["ownerReferences"].as_array().into_iter().flatten();
     for owner in owners.filter(|owner| owner["controller"] == true) {
         page.pair(0, "Controlled By", format!("{}/{}", text(&owner["kind"]), text(&owner["name"])));
@@ -67,7 +67,7 @@ pub fn controlled_by(page: &mut Page, object: &Value) {
 }
 
 /// The template that pods are made from.
-pub fn template(page: &mut Page, template: &Value) {
+pub(super) fn template(page: &mut Page, template: &Value) {
     page.head(0, "Pod Template");
     page.lines(1, "Labels", map_lines(&template["metadata"]["labels"], "="));
     let annotations = map_lines(&template["metadata"]["annotations"], ": ");

@@ -6,7 +6,7 @@ use super::page::Page;
 use super::pod::{controlled_by, template};
 use serde_json::Value;
 
-pub fn describe_deployment(page: &mut Page, deployment: &Value, replica_sets: &[Value]) {
+pub(crate) fn describe_deployment(page: &mut Page, deployment: &Value, replica_sets: &[Value]) {
     let (spec, status) = (&deployment["spec"], &deployment["status"]);
     page.metadata(deployment);
     page.some(0, "Created", &deployment["metadata"]["creationTimestamp"]);
@@ -57,7 +57,7 @@ fn replica_set_lines(page: &mut Page, deployment: &Value, replica_sets: &[Value]
     page.lines(0, "Old ReplicaSets", old.iter().filter(alive).map(|set| line(set)));
 }
 
-pub fn describe_replica_set(page: &mut Page, set: &Value, pods: &[Value]) {
+pub(crate) fn describe_replica_set(page: &mut Page, set: &Value, pods: &[Value]) {
     page.metadata(set);
     page.pair(0, "Selector", selector_of(set).unwrap_or_else(|| "<none>".to_owned()));
     controlled_by(page, set);
@@ -79,6 +79,6 @@ pub fn describe_replica_set(page: &mut Page, set: &Value, pods: &[Value]) {
     page.conditions(&set["status"]["conditions"]);
 }
 
-pub fn count(value: &Value) -> i64 {
+pub(super) fn count(value: &Value) -> i64 {
     value.as_i64().unwrap_or(0)
 }

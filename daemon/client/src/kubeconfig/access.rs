@@ -15,7 +15,7 @@ pub(super) struct Grant {
 
 impl Grant {
     /// Whether it is one of the built-in roles that run pods.
-    pub fn edits(&self) -> bool {
+    pub(super) fn edits(&self) -> bool {
         matches!(self.role.as_str(), "edit" | "admin")
     }
 

@@ -43,7 +43,7 @@ pub(super) struct Bindings<'a> {
 }
 
 impl<'a> Bindings<'a> {
-    pub async fn read(connection: &'a Connection) -> Result<Self> {
+    pub(super) async fn read(connection: &'a Connection) -> Result<Self> {
         let mut objects = Vec::new();
         for plural in ["clusterrolebindings", "rolebindings"] {
             let mut list = connection.get(&format!("/apis/{GROUP}/v1/{plural}"), JSON).await?;
@@ -73,7 +73,7 @@ impl<'a> Bindings<'a> {
         Ok(Self { connection, all: all.collect() })
     }
 
-    pub fn users(&self) -> BTreeSet<&str> {
+    pub(super) fn users(&self) -> BTreeSet<&str> {
         self.all.iter().filter_map(|binding| binding.user.as_deref()).collect()
     }
 
@@ -82,13 +82,13 @@ impl<'a> Bindings<'a> {
     }
 
     /// Without the role that every user has.
-    pub fn held_by(&self, user: &str) -> Vec<Held> {
+    pub(super) fn held_by(&self, user: &str) -> Vec<Held> {
         let held = self.of(user).map(|binding| binding.held.clone());
         held.filter(|held| held.grant.role != STATUS_ROLE).collect()
     }
 
     /// Makes `grants` the user's whole access. Returns a line for each change, and for what else they should know.
-    pub async fn replace(&self, user: &str, grants: &[Grant]) -> Result<Vec<String>> {
+    pub(super) async fn replace(&self, user: &str, grants: &[Grant]) -> Result<Vec<String>> {
         let mut lines = Vec::new();
         for grant in grants {
             self.check_role(&grant.role).await?;
@@ -108,7 +108,7 @@ impl<'a> Bindings<'a> {
     }
 
     /// Removes the user's grants other than `kept`, and returns a line for each.
-    pub async fn remove(&self, user: &str, kept: &[&Grant]) -> Result<Vec<String>> {
+    pub(super) async fn remove(&self, user: &str, kept: &[&Grant]) -> Result<Vec<String>> {
         let mut lines = Vec::new();
         for Binding { name, held: Held { grant, .. }, .. } in self.of(user) {
             if kept.contains(&grant) {
@@ -125,7 +125,7 @@ impl<'a> Bindings<'a> {
     }
 
     /// A line for each binding of the user that this command did not make, and leaves.
-    pub fn made_elsewhere(&self, user: &str) -> Vec<String> {
+    pub(super) fn made_elsewhere(&self, user: &str) -> Vec<String> {
         let others =
             self.all.iter().filter(|it| it.user.is_none() && it.subjects.iter().any(|name| name == user));
         let line = |Binding { name, held, .. }: &Binding| {
@@ -135,7 +135,7 @@ impl<'a> Bindings<'a> {
     }
 
     /// The other users who edit the namespace that this grant lets a user edit.
-    pub fn sharers(&self, user: &str, grant: &Grant) -> BTreeSet<&str> {
+    pub(super) fn sharers(&self, user: &str, grant: &Grant) -> BTreeSet<&str> {
         let shares = |other: &Grant| other.edits() && grant.edits() && other.namespace == grant.namespace;
         let others = self.all.iter().filter(|binding| shares(&binding.held.grant));
         others.filter_map(|binding| binding.user.as_deref()).filter(|other| *other != user).collect()
@@ -178,7 +178,7 @@ impl<'a> Bindings<'a> {
     }
 
     /// Fails if a grant that named no namespace would hand the user one that is somebody else's.
-    pub async fn check_own_namespace(&self, user: &str, grants: &[Grant]) -> Result<()> {
+    pub(super) async fn check_own_namespace(&self, user: &str, grants: &[Grant]) -> Result<()> {
         let name = own_namespace(user);
         let is_own = |grant: &Grant| grant.namespace.as_ref() == Some(&name);
         if !grants.iter().any(is_own) || self.of(user).any(|binding| is_own(&binding.held.grant)) {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 
-pub async fn run(place: &Place, login: &str, args: &KubeconfigArgs) -> Result<()> {
+pub(super) async fn run(place: &Place, login: &str, args: &KubeconfigArgs) -> Result<()> {
     ensure!(
         gaggle_base::platform::is_root(),
         "--login needs root: run `sudo gaggle kubeconfig --login {login}`"

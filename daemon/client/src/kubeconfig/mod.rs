@@ -72,7 +72,7 @@ Examples:
 
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(8 * 3600);
 
-pub async fn run(place: &Place, args: KubeconfigArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: KubeconfigArgs) -> anyhow::Result<()> {
     if let Some(user) = &args.revoke {
         return revoke(place, user).await;
     }

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 #[derive(clap::Args, Debug)]
-pub struct CheckArgs {
+pub(super) struct CheckArgs {
     /// What to check [default: all shared volumes of the namespace]
     #[arg(value_name = "VOLUME[:PATH]")]
     targets: Vec<OsString>,
@@ -28,7 +28,7 @@ struct Problem {
     shortage: Shortage,
 }
 
-pub async fn run(connection: &Connection, namespace: &str, args: CheckArgs) -> anyhow::Result<()> {
+pub(super) async fn run(connection: &Connection, namespace: &str, args: CheckArgs) -> anyhow::Result<()> {
     let mut targets = args.targets.clone();
     if targets.is_empty() {
         let claims = take_items(&mut connection.get(&claims::collection(namespace), JSON).await?);

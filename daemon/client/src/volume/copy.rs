@@ -8,7 +8,7 @@ use gaggle_client_base::volume::{
 };
 use std::path::{Path, PathBuf};
 
-pub async fn put(sources: &[PathBuf], target: &Remote<'_>) -> anyhow::Result<()> {
+pub(super) async fn put(sources: &[PathBuf], target: &Remote<'_>) -> anyhow::Result<()> {
     anyhow::ensure!(target.snapshot.is_none(), Usage("the files of a snapshot cannot be changed".into()));
     let into_directory = sources.len() > 1
         || own_name(&target.path).is_none()
@@ -23,7 +23,7 @@ pub async fn put(sources: &[PathBuf], target: &Remote<'_>) -> anyhow::Result<()>
     Ok(progress.finish()?)
 }
 
-pub async fn get(source: &Remote<'_>, target: &Path) -> anyhow::Result<()> {
+pub(super) async fn get(source: &Remote<'_>, target: &Path) -> anyhow::Result<()> {
     if target == Path::new("-") {
         return source.copy_to(&mut std::io::stdout()).await;
     }

@@ -8,14 +8,14 @@ const MAX_LINES_ALIKE: usize = 3;
 const UNTIL_ROOM: &str = "it is copied once another node has room for it";
 
 /// `None` if the user may not ask.
-pub async fn fetch_health(connection: &Connection) -> anyhow::Result<Option<Health>> {
+pub(crate) async fn fetch_health(connection: &Connection) -> anyhow::Result<Option<Health>> {
     match connection.get("/gaggle/v1/storage", JSON).await {
         Err(RequestError::Refused(status)) if status.code == 403 => Ok(None),
         answer => Ok(serde_json::from_value(answer?)?),
     }
 }
 
-pub fn storage_problems(health: &Health) -> Vec<String> {
+pub(crate) fn storage_problems(health: &Health) -> Vec<String> {
     let volumes = health.volumes.iter().map(|volume| {
         (format!("volume {}", if volume.claim.is_empty() { &volume.volume } else { &volume.claim }), volume)
     });

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use std::ffi::OsString;
 
 #[derive(clap::Args, Debug)]
-pub struct LsArgs {
+pub(super) struct LsArgs {
     #[arg(value_name = "VOLUME[:PATH]")]
     pub path: Option<OsString>,
     /// Include subdirectories
@@ -28,18 +28,18 @@ pub struct LsArgs {
 }
 
 #[derive(clap::Args, Debug)]
-pub struct Output {
+pub(super) struct Output {
     /// Output for scripts
     #[arg(short, long, value_name = "FORMAT", value_parser = ["json"])]
     output: Option<String>,
 }
 
 impl Output {
-    pub fn is_json(&self) -> bool {
+    pub(crate) fn is_json(&self) -> bool {
         self.output.is_some()
     }
 
-    pub fn print(
+    pub(super) fn print(
         &self,
         items: &Value,
         header: &[&str],
@@ -54,7 +54,7 @@ impl Output {
     }
 }
 
-pub async fn volumes(connection: &Connection, namespace: &str, args: &LsArgs) -> anyhow::Result<()> {
+pub(super) async fn volumes(connection: &Connection, namespace: &str, args: &LsArgs) -> anyhow::Result<()> {
     let mut claims = take_items(&mut connection.get(&claims::collection(namespace), JSON).await?);
     let shared = format!("{}/*/files?shared=true", claims::collection(namespace));
     // The role `view` may not read them.
@@ -101,7 +101,7 @@ pub async fn volumes(connection: &Connection, namespace: &str, args: &LsArgs) ->
     )
 }
 
-pub async fn files(remote: &Remote<'_>, args: &LsArgs) -> anyhow::Result<()> {
+pub(super) async fn files(remote: &Remote<'_>, args: &LsArgs) -> anyhow::Result<()> {
     let mut entries = remote.list(if args.recursive { u32::MAX } else { 1 }).await?;
     entries.retain(|entry| entry.kind != Kind::Directory || !entry.path.is_empty());
     let row = |entry: &Entry| {
@@ -117,7 +117,7 @@ pub async fn files(remote: &Remote<'_>, args: &LsArgs) -> anyhow::Result<()> {
 }
 
 /// Lists snapshots or deleted volumes. `event` is the heading of their times.
-pub fn kept(items: &[Kept], event: &str, output: &Output) -> anyhow::Result<()> {
+pub(super) fn kept(items: &[Kept], event: &str, output: &Output) -> anyhow::Result<()> {
     let row = |item: &Kept| {
         vec![
             item.name.clone(),

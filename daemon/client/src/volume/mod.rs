@@ -6,12 +6,12 @@ mod health;
 mod ls;
 mod results;
 mod serving;
-pub mod share;
+pub(crate) mod share;
 mod undo;
 
-pub use gaggle_client_base::volume::*;
-pub use health::{fetch_health, storage_problems};
-pub use undo::time_name;
+pub(crate) use gaggle_client_base::volume::*;
+pub(crate) use health::{fetch_health, storage_problems};
+pub(crate) use undo::time_name;
 
 use super::Place;
 use super::target::NamespaceArgs;
@@ -118,7 +118,7 @@ enum Verb {
     },
 }
 
-pub async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     let namespace = NamespaceArgs { namespace: args.namespace }.resolve(&connection)?;
     let remote = |text: &OsString| Remote::parse(&connection, &namespace, text);

@@ -19,7 +19,7 @@ const NO_RULE: &str = "forever";
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = EXAMPLES, group = clap::ArgGroup::new("selection").multiple(true))]
-pub struct ResultsArgs {
+pub(super) struct ResultsArgs {
     /// The --volume of gaggle map
     #[arg(default_value = "gaggle-map")]
     volume: String,
@@ -51,7 +51,7 @@ Examples:
   gaggle volume results --user ann --older-than 30d --prune --dry-run
   gaggle volume results --keep 90d";
 
-pub async fn run(connection: &Connection, namespace: &str, args: ResultsArgs) -> Result<()> {
+pub(super) async fn run(connection: &Connection, namespace: &str, args: ResultsArgs) -> Result<()> {
     let name = &args.volume;
     let path = format!("{}/{name}", claims::collection(namespace));
     let claim = connection.get(&path, JSON).await?;

@@ -9,7 +9,12 @@ use gaggle_client_base::volume::serve::{Directory, Link, ServedClaim};
 use std::path::Path;
 
 /// Runs until the process is ended or the volume is deleted.
-pub async fn run(connection: &Connection, namespace: &str, path: &Path, name: &str) -> anyhow::Result<()> {
+pub(super) async fn run(
+    connection: &Connection,
+    namespace: &str,
+    path: &Path,
+    name: &str,
+) -> anyhow::Result<()> {
     check_name(name)?;
     let host = platform::hostname()?;
     let directory = Directory::open(&host, path, |warning| eprintln!("Warning: {warning}"));

@@ -12,10 +12,10 @@ use gaggle_sched::storage::sharing::{COMMON_NAMESPACE, EVERYBODY, LOGINS, SHARED
 use serde_json::json;
 
 /// It holds each user's inputs and results, so it is no dataset.
-pub const MAP_VOLUME: &str = "gaggle-map";
+pub(crate) const MAP_VOLUME: &str = "gaggle-map";
 
 #[derive(clap::Args, Debug)]
-pub struct ShareArgs {
+pub(crate) struct ShareArgs {
     volume: String,
     /// Only with this person or group, by their namespace (may be repeated) [default: everybody]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
@@ -25,7 +25,7 @@ pub struct ShareArgs {
     stop: bool,
 }
 
-pub async fn run(connection: &Connection, namespace: &str, args: ShareArgs) -> Result<()> {
+pub(crate) async fn run(connection: &Connection, namespace: &str, args: ShareArgs) -> Result<()> {
     let name = &args.volume;
     check_name(name)?;
     let claim = connection.get(&format!("{}/{name}", claims::collection(namespace)), JSON).await?;
@@ -46,7 +46,7 @@ pub async fn run(connection: &Connection, namespace: &str, args: ShareArgs) -> R
 }
 
 /// Lets the lab read a dataset that was just made in `default`.
-pub async fn if_common(connection: &Connection, namespace: &str, name: &str) -> Result<()> {
+pub(crate) async fn if_common(connection: &Connection, namespace: &str, name: &str) -> Result<()> {
     if namespace != COMMON_NAMESPACE || name == MAP_VOLUME {
         return Ok(());
     }
@@ -58,7 +58,12 @@ pub async fn if_common(connection: &Connection, namespace: &str, name: &str) -> 
 }
 
 /// Makes `readers` all who may read the volume. Returns a line that says so.
-pub async fn set(connection: &Connection, namespace: &str, name: &str, readers: &[&str]) -> Result<String> {
+pub(crate) async fn set(
+    connection: &Connection,
+    namespace: &str,
+    name: &str,
+    readers: &[&str],
+) -> Result<String> {
     let list = Some(readers.join(",")).filter(|list| !list.is_empty());
     let patch = json!({"metadata": {"annotations": {SHARED_WITH: list}}});
     let path = format!("{}/{name}", claims::collection(namespace));

@@ -14,7 +14,7 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 #[derive(clap::Args, Debug)]
-pub struct RestoreArgs {
+pub(super) struct RestoreArgs {
     /// VOLUME@SNAPSHOT[:PATH], or the name of a deleted volume
     source: OsString,
     /// Bring a deleted volume back under this name
@@ -26,7 +26,7 @@ pub struct RestoreArgs {
 }
 
 /// The present time in UTC, as a name that any file system takes.
-pub fn time_name() -> String {
+pub(crate) fn time_name() -> String {
     Timestamp::now().strftime("%Y-%m-%d-%H%M%S").to_string()
 }
 
@@ -38,7 +38,7 @@ async fn with_spinner(message: String, work: impl Future<Output = anyhow::Result
     done
 }
 
-pub async fn snapshot(volume: &Remote<'_>, name: Option<String>) -> anyhow::Result<()> {
+pub(super) async fn snapshot(volume: &Remote<'_>, name: Option<String>) -> anyhow::Result<()> {
     ensure!(
         volume.path.as_os_str().is_empty() && (volume.snapshot.is_none() || name.is_none()),
         Usage("a snapshot covers a whole volume: write `gaggle volume snapshot VOLUME NAME`".into())
@@ -54,7 +54,11 @@ pub async fn snapshot(volume: &Remote<'_>, name: Option<String>) -> anyhow::Resu
     Ok(())
 }
 
-pub async fn restore(connection: &Connection, namespace: &str, args: RestoreArgs) -> anyhow::Result<()> {
+pub(super) async fn restore(
+    connection: &Connection,
+    namespace: &str,
+    args: RestoreArgs,
+) -> anyhow::Result<()> {
     let source = Remote::parse(connection, namespace, &args.source)?;
     let Some(name) = &source.snapshot else {
         ensure!(

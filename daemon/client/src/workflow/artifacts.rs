@@ -13,7 +13,7 @@ use std::io::{BufReader, Seek, Write};
 use std::path::{Path, PathBuf};
 
 #[derive(clap::Args, Debug)]
-pub struct CpArgs {
+pub(super) struct CpArgs {
     workflow: String,
     directory: PathBuf,
     /// Only artifacts of this name
@@ -30,7 +30,7 @@ pub struct CpArgs {
     path: String,
 }
 
-pub async fn run(client: &Client, args: CpArgs) -> Result<()> {
+pub(super) async fn run(client: &Client, args: CpArgs) -> Result<()> {
     let name = client.resolve(WORKFLOWS, &args.workflow).await?;
     let (workflow, mut copied) = (client.get(WORKFLOWS, &name).await?, 0);
     let mut elsewhere = Vec::new();

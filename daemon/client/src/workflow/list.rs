@@ -79,7 +79,7 @@ impl Selection {
 }
 
 #[derive(Args, Debug)]
-pub struct ListArgs {
+pub(super) struct ListArgs {
     #[command(flatten)]
     selection: Selection,
     /// json, yaml, name or wide
@@ -91,7 +91,7 @@ pub struct ListArgs {
 }
 
 #[derive(Args, Debug)]
-pub struct DeleteArgs {
+pub(super) struct DeleteArgs {
     #[command(flatten)]
     selection: Selection,
     /// Delete all in the namespace
@@ -102,7 +102,7 @@ pub struct DeleteArgs {
     dry_run: bool,
 }
 
-pub async fn list(client: &Client, plural: &str, args: ListArgs) -> Result<()> {
+pub(super) async fn list(client: &Client, plural: &str, args: ListArgs) -> Result<()> {
     let objects = args.selection.objects(client, plural).await?;
     match &args.output {
         Some(OutputFormat::Name) => {
@@ -145,7 +145,7 @@ fn cell(object: &Value, column: &str) -> String {
     }
 }
 
-pub async fn delete(
+pub(super) async fn delete(
     client: &Client,
     plural: &str,
     DeleteArgs { selection, all, dry_run }: DeleteArgs,

@@ -26,7 +26,7 @@ const PODS_FOLLOWED: usize = 64;
 const LINE_BYTES: u64 = 1 << 20;
 
 #[derive(clap::Args, Debug, Default)]
-pub struct LogsArgs {
+pub(super) struct LogsArgs {
     workflow: String,
     /// Only this pod
     pod: Option<String>,
@@ -51,7 +51,7 @@ pub struct LogsArgs {
 }
 
 impl LogsArgs {
-    pub fn following(workflow: &str) -> Self {
+    pub(super) fn following(workflow: &str) -> Self {
         Self { workflow: workflow.into(), follow: true, ..Self::default() }
     }
 
@@ -60,7 +60,7 @@ impl LogsArgs {
     }
 }
 
-pub async fn run(client: &Client, args: LogsArgs) -> Result<()> {
+pub(super) async fn run(client: &Client, args: LogsArgs) -> Result<()> {
     let (found, pods) = mpsc::unbounded();
     let printed = pods.map(|pod| print_log(client, pod, &args)).buffer_unordered(if args.follow {
         PODS_FOLLOWED

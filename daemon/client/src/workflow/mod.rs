@@ -7,9 +7,9 @@ mod sources;
 mod stored;
 mod submit;
 mod tree;
-pub mod watch;
+pub(crate) mod watch;
 
-pub use gaggle_client_base::json::{items, text};
+pub(crate) use gaggle_client_base::json::{items, text};
 
 use super::Place;
 use super::output::OutputFormat;
@@ -148,7 +148,7 @@ struct Argo {
 }
 
 /// Parses the command line if the program was started as `argo`.
-pub fn parse_as_argo() -> anyhow::Result<Option<(Place, WorkflowArgs)>> {
+pub(crate) fn parse_as_argo() -> anyhow::Result<Option<(Place, WorkflowArgs)>> {
     let names = ["argo".to_owned(), format!("argo{}", std::env::consts::EXE_SUFFIX)];
     let program = std::env::args_os().next().unwrap_or_default();
     if !names.iter().any(|name| Path::new(&program).ends_with(name)) {
@@ -162,7 +162,7 @@ pub fn parse_as_argo() -> anyhow::Result<Option<(Place, WorkflowArgs)>> {
     Ok(Some((place, args)))
 }
 
-pub async fn run(place: &Place, args: WorkflowArgs) -> anyhow::Result<()> {
+pub(crate) async fn run(place: &Place, args: WorkflowArgs) -> anyhow::Result<()> {
     let client = Client::open(place, args.namespace).await;
     match args.verb {
         Verb::Version => say(format!("gaggle {}, with Argo Workflows built in", env!("CARGO_PKG_VERSION"))),
@@ -238,6 +238,6 @@ async fn change(
     .await
 }
 
-pub fn say(line: impl std::fmt::Display) -> anyhow::Result<()> {
+pub(crate) fn say(line: impl std::fmt::Display) -> anyhow::Result<()> {
     Ok(writeln!(std::io::stdout(), "{line}")?)
 }

@@ -9,7 +9,7 @@ use gaggle_workflow::submit::plural;
 use std::collections::BTreeSet;
 
 /// The manifests of one of Argo's kinds, or of all four. Others are skipped with a warning.
-pub async fn read(client: &Client, sources: &[String], wanted: Option<&str>) -> Result<Vec<Manifest>> {
+pub(super) async fn read(client: &Client, sources: &[String], wanted: Option<&str>) -> Result<Vec<Manifest>> {
     let mut found = Vec::new();
     for source in sources {
         if source.starts_with("http://") || source.starts_with("https://") {

@@ -12,7 +12,7 @@ use gaggle_client_base::workflow::Client;
 use serde_json::json;
 
 #[derive(Args, Debug)]
-pub struct Files {
+pub(super) struct Files {
     /// Files, directories, URLs, or - for standard input
     #[arg(required = true, value_name = "FILE", value_hint = clap::ValueHint::AnyPath)]
     files: Vec<String>,
@@ -92,7 +92,7 @@ pub(super) async fn cron(client: &Client, verb: CronVerb) -> Result<()> {
     Ok(())
 }
 
-pub async fn lint(client: &Client, Files { files }: Files) -> Result<()> {
+pub(super) async fn lint(client: &Client, Files { files }: Files) -> Result<()> {
     let mut tally = Tally::default();
     for manifest in sources::read(client, &files, None).await? {
         let checked = client.create(&manifest.object, Query::default().with("dryRun", "All")).await;

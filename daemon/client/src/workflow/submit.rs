@@ -15,7 +15,7 @@ use serde_json::Value;
 use std::path::{Path, PathBuf};
 
 #[derive(Args, Debug)]
-pub struct SubmitArgs {
+pub(super) struct SubmitArgs {
     /// Files, directories, URLs, or - for standard input
     #[arg(value_name = "FILE", required_unless_present = "from", conflicts_with = "from", value_hint = clap::ValueHint::AnyPath)]
     files: Vec<String>,
@@ -32,7 +32,7 @@ pub struct SubmitArgs {
 }
 
 #[derive(Args, Debug)]
-pub struct ResubmitArgs {
+pub(super) struct ResubmitArgs {
     #[command(flatten)]
     names: Names,
     /// Reuse the outputs of the steps that succeeded
@@ -117,7 +117,7 @@ fn read_parameters(file: &Path) -> Result<Vec<String>> {
 }
 
 #[derive(Args, Debug)]
-pub struct Then {
+pub(super) struct Then {
     /// Show the progress until the workflow ends
     #[arg(long, group = "following")]
     watch: bool,
@@ -134,7 +134,7 @@ pub struct Then {
 
 impl Then {
     /// Prints workflows that have just been started, and follows them as asked.
-    pub async fn follow(&self, client: &Client, workflows: &[Value]) -> Result<()> {
+    pub(super) async fn follow(&self, client: &Client, workflows: &[Value]) -> Result<()> {
         workflows
             .iter()
             .filter(|_| !self.watch)
@@ -157,7 +157,7 @@ impl Then {
     }
 }
 
-pub async fn submit(client: &Client, args: SubmitArgs) -> Result<()> {
+pub(super) async fn submit(client: &Client, args: SubmitArgs) -> Result<()> {
     let workflows = match &args.from {
         None => super::sources::read(client, &args.files, Some(WORKFLOWS))
             .await?
@@ -184,7 +184,7 @@ pub async fn submit(client: &Client, args: SubmitArgs) -> Result<()> {
     args.then.follow(client, &created).await.and(tally.finish())
 }
 
-pub async fn resubmit(client: &Client, args: ResubmitArgs) -> Result<()> {
+pub(super) async fn resubmit(client: &Client, args: ResubmitArgs) -> Result<()> {
     let overrides = args.options.overrides()?;
     each(client, args.names, async |client, name| {
         let workflow =

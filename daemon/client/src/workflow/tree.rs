@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use std::io::{self, Write};
 
 /// As [`show`], with the peak use of its containers.
-pub async fn get(client: &Client, name: &str, format: Option<&OutputFormat>) -> anyhow::Result<()> {
+pub(super) async fn get(client: &Client, name: &str, format: Option<&OutputFormat>) -> anyhow::Result<()> {
     let workflow = client.get(WORKFLOWS, name).await?;
     show(&workflow, format)?;
     if matches!(format, None | Some(OutputFormat::Wide))
@@ -26,7 +26,7 @@ pub async fn get(client: &Client, name: &str, format: Option<&OutputFormat>) -> 
     Ok(())
 }
 
-pub fn show(workflow: &Value, format: Option<&OutputFormat>) -> anyhow::Result<()> {
+pub(super) fn show(workflow: &Value, format: Option<&OutputFormat>) -> anyhow::Result<()> {
     match format {
         None | Some(OutputFormat::Wide) => {
             let width =
@@ -38,16 +38,16 @@ pub fn show(workflow: &Value, format: Option<&OutputFormat>) -> anyhow::Result<(
     }
 }
 
-pub fn phase(workflow: &Value) -> &str {
+pub(super) fn phase(workflow: &Value) -> &str {
     workflow["status"]["phase"].as_str().unwrap_or("Pending")
 }
 
-pub fn nodes(workflow: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn nodes(workflow: &Value) -> impl Iterator<Item = &Value> {
     workflow["status"]["nodes"].as_object().into_iter().flat_map(|nodes| nodes.values())
 }
 
 /// How long a workflow or a node has run.
-pub fn duration(status: &Value) -> String {
+pub(super) fn duration(status: &Value) -> String {
     let [start, end] =
         ["startedAt", "finishedAt"].map(|field| text(&status[field]).parse::<Timestamp>().ok());
     start
@@ -57,7 +57,7 @@ pub fn duration(status: &Value) -> String {
 
 /// Writes at most `height` lines, if the summary allows. Successful steps are the first to be left out. The
 /// table of steps is cut to `width`.
-pub fn write(
+pub(super) fn write(
     out: &mut impl Write,
     workflow: &Value,
     (height, width): (usize, Option<usize>),

@@ -8,16 +8,16 @@ use gaggle_client_base::workflow::{Client, WORKFLOWS};
 use serde_json::Value;
 use std::collections::HashMap;
 
-pub use gaggle_client_base::text::printable;
-pub use gaggle_client_base::workflow::{POLL, is_finished};
+pub(crate) use gaggle_client_base::text::printable;
+pub(crate) use gaggle_client_base::workflow::{POLL, is_finished};
 
-pub fn verdict(workflow: &Value) -> Result<()> {
+pub(crate) fn verdict(workflow: &Value) -> Result<()> {
     let (name, phase) = (text(&workflow["metadata"]["name"]), tree::phase(workflow));
     ensure!(phase == "Succeeded", "{name} {phase}: {}", printable(text(&workflow["status"]["message"])));
     Ok(())
 }
 
-pub async fn until_finished(client: &Client, name: &str) -> Result<Value> {
+pub(crate) async fn until_finished(client: &Client, name: &str) -> Result<Value> {
     let mut workflow = client.summary(name).await?;
     while !is_finished(&workflow) {
         workflow = next_summary(client, name).await?;
@@ -25,19 +25,19 @@ pub async fn until_finished(client: &Client, name: &str) -> Result<Value> {
     Ok(workflow)
 }
 
-pub async fn next_summary(client: &Client, name: &str) -> Result<Value> {
+pub(crate) async fn next_summary(client: &Client, name: &str) -> Result<Value> {
     tokio::time::sleep(POLL).await;
     ride_out(async || client.summary(name).await).await
 }
 
-pub async fn wait(client: &Client, name: &str) -> Result<()> {
+pub(crate) async fn wait(client: &Client, name: &str) -> Result<()> {
     let workflow = until_finished(client, name).await?;
     verdict(&workflow)
         .and_then(|()| say(format!("{name} Succeeded at {}", text(&workflow["status"]["finishedAt"]))))
 }
 
 /// Redraws the tree on a terminal. In a pipe it prints one line per change.
-pub async fn watch(client: &Client, name: &str) -> Result<()> {
+pub(crate) async fn watch(client: &Client, name: &str) -> Result<()> {
     let (terminal, mut drawn, mut told) = (Term::buffered_stdout(), 0, HashMap::new());
     let mut workflow = client.get(WORKFLOWS, name).await?;
     loop {

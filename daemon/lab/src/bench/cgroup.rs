@@ -17,12 +17,12 @@ const KILLED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Whether the unified hierarchy is all there is.
 #[must_use]
-pub fn is_unified() -> bool {
+pub(super) fn is_unified() -> bool {
     Path::new(ROOT).join("cgroup.controllers").exists()
 }
 
 /// Whether cgroup v2 is mounted, alone or beside v1.
-pub fn has_v2() -> bool {
+pub(crate) fn has_v2() -> bool {
     unified_root().join("cgroup.controllers").exists()
 }
 
@@ -53,7 +53,7 @@ fn unified(layout: &Layout, index: usize) -> PathBuf {
 }
 
 /// Creates the node's cgroups.
-pub fn create(layout: &Layout, index: usize) -> Result<()> {
+pub(super) fn create(layout: &Layout, index: usize) -> Result<()> {
     if is_unified() {
         // The last boot enabled controllers in it, after which it accepts no process.
         let group = unified(layout, index);
@@ -104,13 +104,13 @@ fn remove(group: &Path) -> Result<()> {
 }
 
 /// The `cgroup.procs` files of the cgroups at which the node's cgroup namespace is rooted.
-pub fn roots(layout: &Layout, index: usize) -> Result<Vec<PathBuf>> {
+pub(super) fn roots(layout: &Layout, index: usize) -> Result<Vec<PathBuf>> {
     let file = Path::new(&layout.name).join(Layout::port(index)).join("cgroup.procs");
     Ok(hierarchies()?.into_iter().map(|hierarchy| hierarchy.join(&file)).collect())
 }
 
 /// The files to write a pid into so that the process belongs to the node from its start.
-pub fn entrances(layout: &Layout, index: usize) -> Result<Vec<PathBuf>> {
+pub(crate) fn entrances(layout: &Layout, index: usize) -> Result<Vec<PathBuf>> {
     if is_unified() {
         return Ok(vec![unified(layout, index).join(LEAF).join("cgroup.procs")]);
     }
@@ -118,7 +118,7 @@ pub fn entrances(layout: &Layout, index: usize) -> Result<Vec<PathBuf>> {
 }
 
 /// The file to write a pid into so that a process outside the nodes ends with the test cluster.
-pub fn visitors(layout: &Layout) -> Result<PathBuf> {
+pub(crate) fn visitors(layout: &Layout) -> Result<PathBuf> {
     let group = unified_root().join(&layout.name).join("visitors");
     std::fs::create_dir_all(&group).with_context(|| format!("making {}", group.display()))?;
     Ok(group.join("cgroup.procs"))
@@ -126,7 +126,7 @@ pub fn visitors(layout: &Layout) -> Result<PathBuf> {
 
 /// All processes of the node, including those in containers.
 #[must_use]
-pub fn processes(layout: &Layout, index: usize) -> Vec<u32> {
+pub(super) fn processes(layout: &Layout, index: usize) -> Vec<u32> {
     let mut found = Vec::new();
     let mut groups = vec![unified(layout, index)];
     while let Some(group) = groups.pop() {
@@ -139,7 +139,7 @@ pub fn processes(layout: &Layout, index: usize) -> Vec<u32> {
 }
 
 /// Kills every process of the node at once and waits until they are gone.
-pub fn kill(layout: &Layout, index: usize) -> Result<()> {
+pub(super) fn kill(layout: &Layout, index: usize) -> Result<()> {
     let group = unified(layout, index);
     if !group.exists() {
         return Ok(());
@@ -164,13 +164,13 @@ fn thaw_v1(group: &Path) {
 
 /// Whether a node's processes may run.
 #[derive(Debug, Clone, Copy)]
-pub enum Freeze {
+pub(super) enum Freeze {
     Frozen,
     Thawed,
 }
 
 /// Freezes or thaws all processes of the node.
-pub fn freeze(layout: &Layout, index: usize, freeze: Freeze) -> Result<()> {
+pub(super) fn freeze(layout: &Layout, index: usize, freeze: Freeze) -> Result<()> {
     let file = unified(layout, index).join("cgroup.freeze");
     let value = match freeze {
         Freeze::Frozen => "1",
@@ -179,12 +179,12 @@ pub fn freeze(layout: &Layout, index: usize, freeze: Freeze) -> Result<()> {
     std::fs::write(&file, value).with_context(|| format!("writing {}", file.display()))
 }
 
-pub fn is_frozen(layout: &Layout, index: usize) -> bool {
+pub(crate) fn is_frozen(layout: &Layout, index: usize) -> bool {
     std::fs::read(unified(layout, index).join("cgroup.freeze")).is_ok_and(|state| state.starts_with(b"1"))
 }
 
 /// Limits the node to this percentage of one CPU, or lifts the limit.
-pub fn limit_cpu(layout: &Layout, index: usize, percent: Option<u32>) -> Result<()> {
+pub(crate) fn limit_cpu(layout: &Layout, index: usize, percent: Option<u32>) -> Result<()> {
     /// The CFS period; also the kernel's default.
     const PERIOD_MICROS: u32 = 100_000;
     let quota = percent.map(|percent| PERIOD_MICROS / 100 * percent);
@@ -199,7 +199,12 @@ pub fn limit_cpu(layout: &Layout, index: usize, percent: Option<u32>) -> Result<
 }
 
 /// Limits the node's writes per second to a device, given as `MAJOR:MINOR`, or lifts the limit.
-pub fn limit_writes(layout: &Layout, index: usize, device: &str, per_second: Option<u32>) -> Result<()> {
+pub(crate) fn limit_writes(
+    layout: &Layout,
+    index: usize,
+    device: &str,
+    per_second: Option<u32>,
+) -> Result<()> {
     let (file, value) = if is_unified() {
         let limit = per_second.map_or_else(|| "max".to_owned(), |limit| limit.to_string());
         (unified(layout, index).join("io.max"), format!("{device} wiops={limit}"))
@@ -211,7 +216,7 @@ pub fn limit_writes(layout: &Layout, index: usize, device: &str, per_second: Opt
 }
 
 /// How often the node's CPU quota throttled it.
-pub fn throttled(layout: &Layout, index: usize) -> Result<u64> {
+pub(super) fn throttled(layout: &Layout, index: usize) -> Result<u64> {
     let file = match is_unified() {
         true => unified(layout, index).join("cpu.stat"),
         false => in_older_hierarchy(layout, index, "cpu.cfs_quota_us")?.with_file_name("cpu.stat"),

@@ -20,12 +20,12 @@ impl Containers {
         self.0.iter().filter(move |(_, cgroups)| cgroups.contains(id)).map(|(pid, _)| *pid)
     }
 
-    pub fn is_running(&self, id: &str) -> bool {
+    pub(crate) fn is_running(&self, id: &str) -> bool {
         self.processes(id).next().is_some()
     }
 
     /// Signals every process of a container.
-    pub fn signal(&self, id: &str, signal: Signal) -> Result<()> {
+    pub(crate) fn signal(&self, id: &str, signal: Signal) -> Result<()> {
         self.processes(id).try_for_each(|pid| unless_ended(pid, process::signal(pid, signal)))
     }
 }

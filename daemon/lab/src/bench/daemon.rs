@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Strong enough for gaggle's check, the same for all nodes of a test cluster unless a test says otherwise.
-pub const PASSPHRASE: &str = "walrus-copper-lantern-meadow-quartz-violin";
+pub(crate) const PASSPHRASE: &str = "walrus-copper-lantern-meadow-quartz-violin";
 const LOG_VARIABLE: &str = "GAGGLE_LOG";
 /// Tests and failure reports need the protocol steps, which the daemon hides by default.
 const LOG_FILTER: &str = "info,automerge=warn,libp2p=warn,chitchat=warn,openraft=off";
@@ -185,7 +185,7 @@ impl Desktop {
 }
 
 /// Writes a file that only its owner can read.
-pub fn write_secret(file: &Path, text: &str) -> Result<()> {
+pub(crate) fn write_secret(file: &Path, text: &str) -> Result<()> {
     use std::io::Write;
     use std::os::unix::fs::OpenOptionsExt;
     std::fs::OpenOptions::new()

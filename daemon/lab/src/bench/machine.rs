@@ -32,7 +32,7 @@ const FAKETIME: [&str; 4] = [
 const MIN_KERNEL: (u32, u32) = (5, 14);
 
 /// Fails with the remedy if no cluster can run here.
-pub fn check() -> Result<()> {
+pub(crate) fn check() -> Result<()> {
     ensure!(nix::unistd::Uid::effective().is_root(), "namespaces and Docker engines need root: use sudo");
     let missing: Vec<_> = PROGRAMS.into_iter().filter(|(program, _)| find(program).is_none()).collect();
     let programs: Vec<_> = missing.iter().map(|(program, _)| *program).collect();
@@ -64,15 +64,15 @@ fn version(release: &str) -> Option<(u32, u32)> {
     numbers.next()?.ok().zip(numbers.next()?.ok())
 }
 
-pub fn find(program: &str) -> Option<PathBuf> {
+pub(crate) fn find(program: &str) -> Option<PathBuf> {
     std::env::split_paths(&std::env::var_os("PATH")?).map(|dir| dir.join(program)).find(|path| path.is_file())
 }
 
-pub fn require(program: &str, package: &str) -> Result<PathBuf> {
+pub(crate) fn require(program: &str, package: &str) -> Result<PathBuf> {
     find(program).with_context(|| format!("no {program} on the PATH: install the package {package}"))
 }
 
-pub fn faketime() -> Result<&'static str> {
+pub(crate) fn faketime() -> Result<&'static str> {
     let library = FAKETIME.into_iter().find(|path| Path::new(path).exists());
     library.context("clock jumps need the package libfaketime")
 }

@@ -62,7 +62,7 @@ impl std::fmt::Display for Outcome {
 }
 
 /// Runs a command with this input until it ends or the deadline passes; then it and all it started are killed.
-pub fn run(mut command: Command, stdin: &[u8], deadline: Duration) -> Result<Outcome> {
+pub(crate) fn run(mut command: Command, stdin: &[u8], deadline: Duration) -> Result<Outcome> {
     let line = line(&command);
     command.stdin(Stdio::piped());
     let mut running = Running::start(command)?;

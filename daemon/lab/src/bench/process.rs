@@ -8,7 +8,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 
 /// The children of a process, oldest first.
 #[must_use]
-pub fn children(parent: u32) -> Vec<u32> {
+pub(crate) fn children(parent: u32) -> Vec<u32> {
     let mut found: Vec<u32> = std::fs::read_dir("/proc")
         .into_iter()
         .flatten()
@@ -27,7 +27,7 @@ fn parent_of(pid: u32) -> Option<u32> {
 
 /// Whether a process exists and is not a zombie.
 #[must_use]
-pub fn runs(pid: u32) -> bool {
+pub(super) fn runs(pid: u32) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat"))
         .ok()
         .and_then(|stat| {
@@ -38,13 +38,13 @@ pub fn runs(pid: u32) -> bool {
 }
 
 /// Sends a signal to one process.
-pub fn signal(pid: u32, signal: Signal) -> Result<()> {
+pub(super) fn signal(pid: u32, signal: Signal) -> Result<()> {
     let target = i32::try_from(pid).context("a process id beyond the kernel's range")?;
     kill(Pid::from_raw(target), signal).with_context(|| format!("sending {signal} to process {pid}"))
 }
 
 /// Kills a process group; one that is gone already is fine.
-pub fn kill_group(leader: u32) {
+pub(crate) fn kill_group(leader: u32) {
     if let Ok(leader) = i32::try_from(leader) {
         let _ = killpg(Pid::from_raw(leader), Signal::SIGKILL);
     }
@@ -65,7 +65,7 @@ pub(super) fn watch_group(leader: u32) -> Result<Child> {
 
 /// An exit status as a shell's `$?`.
 #[must_use]
-pub fn code(status: ExitStatus) -> i32 {
+pub(super) fn code(status: ExitStatus) -> i32 {
     status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default())
 }
 

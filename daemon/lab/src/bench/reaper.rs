@@ -18,7 +18,7 @@ const YOUNG: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// The process that will remove the test cluster.
 #[derive(Debug)]
-pub struct Reaper {
+pub(crate) struct Reaper {
     child: Child,
     // Held while the owner lives, so that no other process sweeps its cluster.
     lock: File,
@@ -26,7 +26,7 @@ pub struct Reaper {
 
 impl Reaper {
     /// Starts the reaper, before any other part of the cluster is created.
-    pub fn start(layout: &Layout) -> Result<Self> {
+    pub(super) fn start(layout: &Layout) -> Result<Self> {
         let lock = File::create(layout.dir.join("lock")).context("making the bench's lock")?;
         lock.try_lock().context("locking the bench")?;
         let child =
@@ -35,13 +35,13 @@ impl Reaper {
     }
 
     /// Starts a process as the new owner. It holds the lock as its standard input and the pipe as its standard output.
-    pub fn hand_over(&mut self, owner: &mut Command) -> Result<Child> {
+    pub(super) fn hand_over(&mut self, owner: &mut Command) -> Result<Child> {
         let pipe = self.child.stdin.take().context("the cluster has another owner")?;
         Ok(owner.stdin(self.lock.try_clone()?).stdout(pipe).spawn()?)
     }
 
     /// Removes the cluster and waits for that.
-    pub fn finish(mut self) {
+    pub(super) fn finish(mut self) {
         drop(self.child.stdin.take());
         if let Err(error) = self.child.wait() {
             eprintln!("the bench was not taken away: {error}");
@@ -60,12 +60,12 @@ pub fn sweep() -> Result<Vec<String>> {
 }
 
 impl Site {
-    pub fn live(&self) -> Result<Vec<PathBuf>> {
+    pub(crate) fn live(&self) -> Result<Vec<PathBuf>> {
         Ok(self.directories()?.into_iter().filter(|dir| !is_abandoned(dir)).collect())
     }
 
     /// Removes the clusters that have no owner.
-    pub fn sweep(&self) -> Result<Vec<String>> {
+    pub(crate) fn sweep(&self) -> Result<Vec<String>> {
         let abandoned = self.directories()?.into_iter().filter(|dir| is_abandoned(dir));
         // A directory may have been removed manually.
         let is_orphan =
@@ -75,7 +75,7 @@ impl Site {
     }
 
     /// Removes every cluster, and returns whether there was one.
-    pub fn remove_all(&self) -> Result<bool> {
+    pub(crate) fn remove_all(&self) -> Result<bool> {
         let found = self.all()?;
         for dir in &found {
             take_away(dir)?;

@@ -137,7 +137,7 @@ impl<'a> Service<'a> {
 
     /// The tail of its log.
     #[must_use]
-    pub fn log_tail(&self, bytes: u64) -> String {
+    pub(crate) fn log_tail(&self, bytes: u64) -> String {
         let Ok(mut file) = std::fs::File::open(self.file("log")) else { return String::new() };
         let length = file.metadata().map_or(0, |metadata| metadata.len());
         let mut text = Vec::new();

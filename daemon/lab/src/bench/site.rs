@@ -11,19 +11,19 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    pub fn of_tests() -> Self {
+    pub(crate) fn of_tests() -> Self {
         let base = std::env::var_os("GAGGLE_BENCH_BASE").unwrap_or_else(|| "/var/tmp/gaggle-bench".into());
         Self { base: base.into(), prefix: "gagglebench-".to_owned() }
     }
 
     /// Labs in different directories have different prefixes, since namespaces and cgroups are machine-wide.
-    pub fn of_lab(base: &Path) -> Self {
+    pub(crate) fn of_lab(base: &Path) -> Self {
         let hash = blake3::hash(base.as_os_str().as_encoded_bytes()).to_hex();
         Self { base: base.to_owned(), prefix: format!("gagglelab-{}-", &hash[..6]) }
     }
 
     /// The cluster that a network namespace belongs to, and the process that created it.
-    pub fn cluster_of(&self, namespace: &str) -> Option<(String, u32)> {
+    pub(crate) fn cluster_of(&self, namespace: &str) -> Option<(String, u32)> {
         let (pid, rest) = namespace.strip_prefix(&self.prefix)?.split_once('-')?;
         let (counter, _) = rest.split_once('-')?;
         Some((format!("{}{pid}-{counter}", self.prefix), pid.parse().ok()?))

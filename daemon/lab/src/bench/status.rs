@@ -6,7 +6,7 @@ use serde::Deserialize;
 use std::time::Duration;
 
 /// Forming takes seconds; this allows for nine daemons on a machine that is busy with another test.
-pub const ASSEMBLES_WITHIN: Duration = Duration::from_secs(90);
+pub(crate) const ASSEMBLES_WITHIN: Duration = Duration::from_secs(90);
 
 /// The cluster as one of its nodes sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -50,7 +50,7 @@ impl ClusterStatus {
 
     /// The voters in order.
     #[must_use]
-    pub fn sorted_voters(&self) -> Vec<String> {
+    pub(crate) fn sorted_voters(&self) -> Vec<String> {
         let mut voters = self.voters.clone();
         voters.sort();
         voters
@@ -64,7 +64,7 @@ impl ClusterStatus {
 
 /// The size of the voter set for this many nodes: the largest odd number up to seven that they can fill.
 #[must_use]
-pub fn voter_count(desktops: usize) -> usize {
+pub(crate) fn voter_count(desktops: usize) -> usize {
     match desktops {
         0..=2 => 1,
         3 | 4 => 3,

@@ -17,7 +17,7 @@ const NAT_ROUTER: &str = "192.168.65.1";
 const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Creates the namespace and the main bridge, with a gateway address that rejects outbound traffic at once.
-pub fn create(layout: &Layout) -> Result<()> {
+pub(super) fn create(layout: &Layout) -> Result<()> {
     let switch = layout.switch();
     ip(&format!("netns add {switch}"))?;
     ip(&format!("-n {switch} link set lo up"))?;
@@ -28,7 +28,7 @@ pub fn create(layout: &Layout) -> Result<()> {
 }
 
 /// Creates a node's link if it has none yet, and brings its port up.
-pub fn plug(layout: &Layout, index: usize) -> Result<()> {
+pub(super) fn plug(layout: &Layout, index: usize) -> Result<()> {
     let (switch, namespace, port) = (layout.switch(), layout.namespace(index), Layout::port(index));
     if !std::path::Path::new("/run/netns").join(&namespace).exists() {
         ip(&format!("netns add {namespace}"))?;
@@ -43,7 +43,7 @@ pub fn plug(layout: &Layout, index: usize) -> Result<()> {
 
 /// Creates a node's link, if it has none yet, through a masquerading router. The router takes the node's address on the switch
 /// and drops unsolicited traffic.
-pub fn plug_behind_nat(layout: &Layout, index: usize) -> Result<()> {
+pub(crate) fn plug_behind_nat(layout: &Layout, index: usize) -> Result<()> {
     let namespace = layout.namespace(index);
     let router = format!("{namespace}-nat");
     let switch = layout.switch();
@@ -74,13 +74,13 @@ pub fn plug_behind_nat(layout: &Layout, index: usize) -> Result<()> {
 }
 
 /// Isolated ports reach only those that are not, as clients of some Wi-Fi networks do.
-pub fn isolate(layout: &Layout, index: usize, is_isolated: bool) -> Result<()> {
+pub(super) fn isolate(layout: &Layout, index: usize, is_isolated: bool) -> Result<()> {
     let state = if is_isolated { "on" } else { "off" };
     ip(&format!("-n {} link set {} type bridge_slave isolated {state}", layout.switch(), Layout::port(index)))
 }
 
 /// Replaces the address of a node that has a link.
-pub fn readdress(layout: &Layout, index: usize, address: std::net::Ipv4Addr) -> Result<()> {
+pub(super) fn readdress(layout: &Layout, index: usize, address: std::net::Ipv4Addr) -> Result<()> {
     let namespace = layout.namespace(index);
     ip(&format!("-n {namespace} addr flush dev eth0 scope global"))?;
     ip(&format!("-n {namespace} addr add {address}/24 dev eth0"))?;
@@ -89,17 +89,17 @@ pub fn readdress(layout: &Layout, index: usize, address: std::net::Ipv4Addr) -> 
 }
 
 /// Changes the packet filter of a node.
-pub fn filter(layout: &Layout, index: usize, rule: &str) -> Result<()> {
+pub(super) fn filter(layout: &Layout, index: usize, rule: &str) -> Result<()> {
     ip(&format!("netns exec {} iptables -w {rule}", layout.namespace(index)))
 }
 
 /// Takes a node's port down, so that not even a FIN or RST gets out.
-pub fn unplug(layout: &Layout, index: usize) -> Result<()> {
+pub(super) fn unplug(layout: &Layout, index: usize) -> Result<()> {
     ip(&format!("-n {} link set {} down", layout.switch(), Layout::port(index)))
 }
 
 /// Puts each group on its own bridge; the first stays on the main bridge.
-pub fn cut(layout: &Layout, groups: &[&[usize]]) -> Result<()> {
+pub(super) fn cut(layout: &Layout, groups: &[&[usize]]) -> Result<()> {
     // A node that moves to a bridge must not briefly meet nodes that have yet to leave it.
     for &index in groups.iter().skip(1).copied().flatten() {
         ip(&format!("-n {} link set {} nomaster", layout.switch(), Layout::port(index)))?;
@@ -117,13 +117,13 @@ pub fn cut(layout: &Layout, groups: &[&[usize]]) -> Result<()> {
 }
 
 /// Drops the frames of one direction.
-pub fn cut_one_way(layout: &Layout, from: usize, to: usize) -> Result<()> {
+pub(super) fn cut_one_way(layout: &Layout, from: usize, to: usize) -> Result<()> {
     let (from, to) = (Layout::port(from), Layout::port(to));
     ip(&format!("netns exec {} ebtables -A FORWARD -i {from} -o {to} -j DROP", layout.switch()))
 }
 
 /// Moves all nodes back to the main bridge and clears the drop rules. Nodes that were never switched on have no link.
-pub fn heal(layout: &Layout) -> Result<()> {
+pub(super) fn heal(layout: &Layout) -> Result<()> {
     for index in 1..=layout.desktops {
         if std::path::Path::new("/run/netns").join(layout.namespace(index)).exists() {
             ip(&format!("-n {} link set {} master {WHOLE}", layout.switch(), Layout::port(index)))?;
@@ -133,13 +133,13 @@ pub fn heal(layout: &Layout) -> Result<()> {
 }
 
 /// Queues what the switch itself sends; frames between its ports do not pass there.
-pub fn slow_gateway(layout: &Layout, kilobits: u32) -> Result<()> {
+pub(super) fn slow_gateway(layout: &Layout, kilobits: u32) -> Result<()> {
     let line = format!("qdisc replace dev {WHOLE} root tbf rate {kilobits}kbit burst 32k latency 200ms");
     ip(&format!("netns exec {} tc {line}", layout.switch()))
 }
 
 /// Limits a node's link in both directions.
-pub fn shape(layout: &Layout, index: usize, megabits: u32) -> Result<()> {
+pub(crate) fn shape(layout: &Layout, index: usize, megabits: u32) -> Result<()> {
     for (namespace, device) in
         [(layout.switch(), Layout::port(index)), (layout.namespace(index), "eth0".into())]
     {

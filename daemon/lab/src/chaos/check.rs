@@ -33,7 +33,7 @@ pub(crate) struct CheckResult {
 }
 
 impl Check {
-    pub fn run(&self, interrupt: &Stop) -> Result<CheckResult> {
+    pub(crate) fn run(&self, interrupt: &Stop) -> Result<CheckResult> {
         let mut command = Command::new(&self.command[0]);
         command.args(&self.command[1..]).envs(self.environment.iter().cloned()).stdin(Stdio::null());
         let began = Instant::now();
@@ -55,7 +55,7 @@ impl Check {
 }
 
 impl CheckResult {
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let end = match self.exit_code {
             Some(code) => format!("exit code {code}"),
             None => format!("no end after {:.0} s (see {})", self.duration_s, self.timeout_option),

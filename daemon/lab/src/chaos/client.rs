@@ -14,7 +14,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct Client {
     pub command: Check,
     /// A longer outage fails the run.
-    pub max_downtime: Option<Duration>,
+    pub(crate) max_downtime: Option<Duration>,
     seen: Mutex<Downtime>,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Outage {
 }
 
 impl Client {
-    pub fn new(command: Check, max_downtime: Option<Duration>) -> Self {
+    pub(crate) fn new(command: Check, max_downtime: Option<Duration>) -> Self {
         Self { command, max_downtime, seen: Mutex::default() }
     }
 
@@ -98,12 +98,12 @@ impl Downtime {
     }
 
     /// The seconds of downtime between two moments.
-    pub fn between(&self, from_s: f64, to_s: f64) -> f64 {
+    pub(super) fn between(&self, from_s: f64, to_s: f64) -> f64 {
         let overlaps = self.outages.iter().map(|outage| outage.to_s.min(to_s) - outage.from_s.max(from_s));
         seconds(overlaps.fold(0.0, |sum, overlap| sum + overlap.max(0.0)))
     }
 
-    pub fn findings(&self, max_downtime: Option<Duration>) -> Findings {
+    pub(super) fn findings(&self, max_downtime: Option<Duration>) -> Findings {
         let length = |outage: &Outage| outage.to_s - outage.from_s;
         let longest = self.outages.iter().map(length).fold(0.0, f64::max);
         let too_long =

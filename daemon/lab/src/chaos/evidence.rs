@@ -18,12 +18,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tempfile::TempDir;
 
 /// In the report's directory.
-pub const LOGS_DIR: &str = "pods";
+pub(crate) const LOGS_DIR: &str = "pods";
 const EVENTS_FILE: &str = "events.txt";
 /// Begins each container's part of a log, and so each log. The node's number follows.
 const HEADING: &str = "--- a new container, on d";
 
-pub struct Evidence<'a> {
+pub(super) struct Evidence<'a> {
     cluster: &'a Cluster<'a>,
     links: TempDir,
     seen: Mutex<Seen>,
@@ -54,7 +54,7 @@ struct LogEntry {
 }
 
 impl<'a> Evidence<'a> {
-    pub fn new(cluster: &'a Cluster<'a>) -> Result<Self> {
+    pub(super) fn new(cluster: &'a Cluster<'a>) -> Result<Self> {
         Ok(Self {
             cluster,
             links: tempfile::tempdir_in(&cluster.bench.layout().dir)?,
@@ -66,7 +66,7 @@ impl<'a> Evidence<'a> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn see(&self, pod: &Pod) {
+    pub(super) fn see(&self, pod: &Pod) {
         let bench = self.cluster.bench;
         let Ok(node) = bench.named(pod.node()) else { return };
         for status in pod.containers() {
@@ -85,14 +85,14 @@ impl<'a> Evidence<'a> {
     }
 
     /// Links the log files that are new.
-    pub fn follow_logs(&self) {
+    pub(crate) fn follow_logs(&self) {
         for (id, container) in self.seen().containers.iter_mut().filter(|(_, it)| !it.is_removed) {
             container.link(self.cluster.bench, id, self.links.path());
         }
     }
 
     /// Events expire, so a long run calls this now and then.
-    pub fn collect_events(&self) -> Result<()> {
+    pub(crate) fn collect_events(&self) -> Result<()> {
         let events: Vec<Event> = self.cluster.access.list("/api/v1/events")?;
         self.seen()
             .events
@@ -101,7 +101,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// A cluster that does not answer is no error, but is noted in the file of Events.
-    pub fn write(&self, dir: &Path) -> Result<()> {
+    pub(super) fn write(&self, dir: &Path) -> Result<()> {
         let pods = self.cluster.access.list::<Pod>("/api/v1/pods");
         let collected = pods.map(|pods| pods.iter().for_each(|pod| self.see(pod))).and(self.collect_events());
         self.follow_logs();

@@ -9,7 +9,7 @@ use crate::bench::{Bench, Desktop};
 use crate::history::clients::Stop;
 use std::collections::BTreeSet;
 
-pub fn run_and_judge(runner: &Runner, scene: &Scene) -> Report {
+pub(crate) fn run_and_judge(runner: &Runner, scene: &Scene) -> Report {
     let mut report = Report::new(runner.run, runner.cluster);
     let earlier_panics = panics(runner.cluster.bench);
     let ending = Ending::default();

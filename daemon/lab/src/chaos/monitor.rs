@@ -22,7 +22,7 @@ const EVENTS_EVERY: Duration = Duration::from_secs(600);
 const WATCH_TIME: Duration = Duration::from_secs(3);
 const MIB: f64 = 1_048_576.0;
 
-pub struct Monitor<'a> {
+pub(super) struct Monitor<'a> {
     cluster: &'a Cluster<'a>,
     evidence: &'a Evidence<'a>,
     began: Instant,
@@ -31,7 +31,7 @@ pub struct Monitor<'a> {
 
 impl<'a> Monitor<'a> {
     /// Time 0 is now, with the pods that exist.
-    pub fn new(cluster: &'a Cluster<'a>, evidence: &'a Evidence<'a>) -> Result<Self> {
+    pub(super) fn new(cluster: &'a Cluster<'a>, evidence: &'a Evidence<'a>) -> Result<Self> {
         let pods = cluster.access.list("/api/v1/pods")?;
         pods.iter().for_each(|pod| evidence.see(pod));
         let mut timeline = Timeline::default();
@@ -39,11 +39,11 @@ impl<'a> Monitor<'a> {
         Ok(Self { cluster, evidence, began: Instant::now(), timeline: Mutex::new(timeline) })
     }
 
-    pub fn now(&self) -> f64 {
+    pub(super) fn now(&self) -> f64 {
         seconds(self.began.elapsed().as_secs_f64())
     }
 
-    pub fn take(&self) -> Timeline {
+    pub(super) fn take(&self) -> Timeline {
         std::mem::take(&mut self.timeline())
     }
 
@@ -52,7 +52,7 @@ impl<'a> Monitor<'a> {
     }
 
     /// Each node has its own threads, so that one that hangs hides nothing.
-    pub fn spawn<'s>(&'s self, scope: &'s Scope<'s, '_>, stop: &'s Stop) {
+    pub(super) fn spawn<'s>(&'s self, scope: &'s Scope<'s, '_>, stop: &'s Stop) {
         for node in self.cluster.bench.desktops() {
             scope.spawn(|| self.follow_leadership(node, stop));
             scope.spawn(|| {

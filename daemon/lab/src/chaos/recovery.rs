@@ -11,7 +11,7 @@ const TELL_EVERY: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy)]
-pub struct Recovery<'a> {
+pub(crate) struct Recovery<'a> {
     pub cluster: &'a Cluster<'a>,
     pub within: Duration,
     pub settle: Duration,
@@ -23,7 +23,7 @@ pub struct Recovery<'a> {
 
 impl Recovery<'_> {
     /// Waits until the cluster has been healthy, and `also` has held, for the settling time. Returns when that began.
-    pub fn settled(&self, also: &dyn Fn() -> Result<()>) -> Result<Instant> {
+    pub(super) fn settled(&self, also: &dyn Fn() -> Result<()>) -> Result<Instant> {
         let mut was_healthy = false;
         match self.await_settling(also, &mut was_healthy) {
             Err(error) if was_healthy && !self.must_settle && !self.interrupt.is_stopped() => {
@@ -53,7 +53,7 @@ impl Recovery<'_> {
     }
 
     /// Waits until each workload has made progress.
-    pub fn resumed(&self, workloads: &[Box<dyn Workload>]) -> Result<()> {
+    pub(super) fn resumed(&self, workloads: &[Box<dyn Workload>]) -> Result<()> {
         if workloads.is_empty() {
             return Ok(());
         }

@@ -64,7 +64,7 @@ pub(super) struct StepReport {
 }
 
 impl StepReport {
-    pub fn new(step: &Stage, injected: String, at_s: f64) -> Self {
+    pub(super) fn new(step: &Stage, injected: String, at_s: f64) -> Self {
         Self {
             planned: step.describe(),
             hold_s: step.holds.as_secs_f64(),
@@ -88,7 +88,7 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    pub fn of_error(error: &anyhow::Error) -> Self {
+    pub(super) fn of_error(error: &anyhow::Error) -> Self {
         Self { summary: "did not finish".to_owned(), violations: vec![format!("{error:#}")] }
     }
 }

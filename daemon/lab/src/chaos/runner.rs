@@ -21,7 +21,7 @@ use std::time::Duration;
 /// Before the first fault, so that the timeline shows the healthy cluster.
 const LEAD_IN: Duration = Duration::from_secs(2);
 
-pub struct Runner<'a> {
+pub(crate) struct Runner<'a> {
     pub run: &'a Run,
     pub cluster: &'a Cluster<'a>,
     pub monitor: &'a Monitor<'a>,
@@ -32,7 +32,7 @@ pub struct Runner<'a> {
 }
 
 impl Runner<'_> {
-    pub fn steps(&self, reports: &mut Vec<StepReport>) -> Result<()> {
+    pub(super) fn steps(&self, reports: &mut Vec<StepReport>) -> Result<()> {
         let count = self.run.steps.len();
         // The application may fail for their loss only after a later fault.
         let mut erased = String::new();

@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, HashMap};
 const LONGEST_HANDOVER_S: f64 = 2.0;
 
 /// Rounds to milliseconds.
-pub fn seconds(time: f64) -> f64 {
+pub(super) fn seconds(time: f64) -> f64 {
     (time * 1000.0).round() / 1000.0
 }
 
 #[derive(Debug, Default, Serialize)]
-pub struct Timeline {
+pub(super) struct Timeline {
     pub leaders: Vec<Leadership>,
     pub pods: Vec<PodHistory>,
     pub usage: Vec<Usage>,
@@ -27,31 +27,31 @@ pub struct Timeline {
 
 /// A time during which a node said that it leads with quorum.
 #[derive(Debug, Serialize)]
-pub struct Leadership {
+pub(super) struct Leadership {
     pub node: String,
-    pub from_s: f64,
-    pub to_s: f64,
+    pub(crate) from_s: f64,
+    pub(crate) to_s: f64,
 }
 
 /// One measurement of a daemon.
 #[derive(Debug, Serialize)]
-pub struct Usage {
-    pub at_s: f64,
+pub(super) struct Usage {
+    pub(crate) at_s: f64,
     pub node: String,
-    pub memory_mib: f64,
+    pub(crate) memory_mib: f64,
     pub descriptors: usize,
     /// Absent while the disk is filled by a fault, or shared with the machine.
-    pub disk_mib: Option<f64>,
+    pub(crate) disk_mib: Option<f64>,
 }
 
 #[derive(Debug, Serialize)]
-pub struct PodHistory {
+pub(super) struct PodHistory {
     pub namespace: String,
     pub name: String,
     pub node: String,
     pub changes: Vec<Change>,
     #[serde(skip)]
-    pub is_replica: bool,
+    pub(crate) is_replica: bool,
     #[serde(skip)]
     is_void: bool,
     #[serde(skip)]
@@ -62,8 +62,8 @@ pub struct PodHistory {
 }
 
 #[derive(Debug, Serialize)]
-pub struct Change {
-    pub at_s: f64,
+pub(super) struct Change {
+    pub(crate) at_s: f64,
     pub state: PodState,
     #[serde(skip)]
     revision: u64,
@@ -84,7 +84,7 @@ impl PodHistory {
 
 impl Timeline {
     /// Records a node's claim to lead. `continues` means that its previous answer was such a claim.
-    pub fn leads(&mut self, node: &str, at_s: f64, continues: bool) {
+    pub(super) fn leads(&mut self, node: &str, at_s: f64, continues: bool) {
         match self.leaders.iter_mut().rfind(|span| span.node == node).filter(|_| continues) {
             Some(span) => span.to_s = at_s,
             None => self.leaders.push(Leadership { node: node.to_owned(), from_s: at_s, to_s: at_s }),
@@ -92,7 +92,7 @@ impl Timeline {
     }
 
     /// Records a pod as one node shows it, unless another node has shown a newer revision.
-    pub fn see(&mut self, at_s: f64, pod: &Pod, state: PodState) {
+    pub(super) fn see(&mut self, at_s: f64, pod: &Pod, state: PodState) {
         let metadata = &pod.metadata;
         let revision = metadata.resource_version.as_ref().and_then(|text| text.parse().ok()).unwrap_or(0);
         let index = *self.index.entry(metadata.uid.clone().unwrap_or_default()).or_insert_with(|| {
@@ -117,7 +117,7 @@ impl Timeline {
     }
 
     /// Records a list of all pods at a revision. Older pods that it lacks were deleted.
-    pub fn see_all(&mut self, at_s: f64, pods: &[Pod], revision: u64) {
+    pub(crate) fn see_all(&mut self, at_s: f64, pods: &[Pod], revision: u64) {
         pods.iter().for_each(|pod| self.see(at_s, pod, pod.state()));
         let listed: std::collections::HashSet<_> =
             pods.iter().filter_map(|pod| pod.metadata.uid.as_ref()).collect();
@@ -130,7 +130,7 @@ impl Timeline {
     }
 
     /// The number of ready replicas after each change.
-    pub fn ready_replicas(&self) -> Vec<(f64, usize)> {
+    pub(crate) fn ready_replicas(&self) -> Vec<(f64, usize)> {
         let mut steps = Vec::new();
         for pod in self.pods.iter().filter(|pod| pod.is_replica) {
             let mut was_ready = false;
@@ -152,7 +152,7 @@ impl Timeline {
     }
 
     /// The time from `from_s` until as many replicas as then are ready again, if their number fell before `to_s`.
-    pub fn replicas_back(&self, from_s: f64, to_s: f64) -> Option<f64> {
+    pub(crate) fn replicas_back(&self, from_s: f64, to_s: f64) -> Option<f64> {
         let counts = self.ready_replicas();
         let (_, before) = counts.iter().rfind(|(at_s, _)| *at_s <= from_s)?;
         let last_dip =
@@ -162,7 +162,7 @@ impl Timeline {
     }
 
     /// The time from `from_s` until a node led again, if the leader lost its place or its quorum before `to_s`.
-    pub fn leader_back(&self, from_s: f64, to_s: f64) -> Option<f64> {
+    pub(crate) fn leader_back(&self, from_s: f64, to_s: f64) -> Option<f64> {
         let changes = self.leaders.windows(2).filter(|pair| (from_s..to_s).contains(&pair[1].from_s));
         // A handover is no outage, and may come before one, as when all nodes shut down, or after it.
         let outage = changes.clone().rfind(|pair| pair[1].from_s - pair[0].to_s > LONGEST_HANDOVER_S);
@@ -174,7 +174,7 @@ impl Timeline {
 /// Finds tasks of the built-in workflows that got another pod after one had succeeded.
 ///
 /// A new epoch may repeat work whose result only absent nodes knew, so only pods of one epoch are compared.
-pub fn reruns(pods: &[PodHistory]) -> Findings {
+pub(super) fn reruns(pods: &[PodHistory]) -> Findings {
     let pods = || pods.iter().filter(|pod| pod.namespace == fixture::NAMESPACE);
     let mut finished = BTreeMap::new();
     for pod in pods() {

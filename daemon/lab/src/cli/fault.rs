@@ -11,19 +11,19 @@ use anyhow::{Context, Result};
 use gaggle_client::say;
 use std::time::{Duration, Instant};
 
-pub const NODES: &str =
+pub(super) const NODES: &str =
     "A NODE is d1, d2, …, or leader. NODES are separated by spaces or commas, and may be `all`.";
 const RECOVERS_WITHIN: Duration = Duration::from_secs(180);
 
 /// The number of the node with this name.
-pub fn node(cluster: &Cluster, name: &str) -> Result<usize> {
+pub(super) fn node(cluster: &Cluster, name: &str) -> Result<usize> {
     if name == "leader" {
         return cluster.leader().context("there is no leader now");
     }
     words::number(name, cluster.nodes().len())
 }
 
-pub fn inject(cluster: &Cluster, words: Words) -> Result<()> {
+pub(super) fn inject(cluster: &Cluster, words: Words) -> Result<()> {
     let actions =
         Resolver::new(cluster.nodes().len(), &|name| node(cluster, name).map(Who::Node)).actions(words)?;
     // Every node is named by its number now.
@@ -33,7 +33,7 @@ pub fn inject(cluster: &Cluster, words: Words) -> Result<()> {
     Ok(())
 }
 
-pub fn heal(cluster: &Cluster) -> Result<()> {
+pub(super) fn heal(cluster: &Cluster) -> Result<()> {
     let began = Instant::now();
     repair::heal(cluster)?;
     eprintln!("all faults are undone; waiting for the nodes");

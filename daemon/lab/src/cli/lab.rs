@@ -11,18 +11,18 @@ const DIR_VARIABLE: &str = "GAGGLE_LAB_DIR";
 const DEFAULT_DIR: &str = "/var/lib/gaggle-lab";
 /// The paths of the nodes' sockets must fit into 108 bytes.
 const MAX_DIR_BYTES: usize = 45;
-pub const DATA_DIR_VARIABLE: &str = "GAGGLE_DATA_DIR";
+pub(crate) const DATA_DIR_VARIABLE: &str = "GAGGLE_DATA_DIR";
 /// What gaggle's commands look for in a data directory.
-pub const ADMIN_KUBECONFIG: &str = "admin.kubeconfig";
+pub(crate) const ADMIN_KUBECONFIG: &str = "admin.kubeconfig";
 /// In the cluster's directory: what `gaggle dashboard` has printed. `up` writes it last.
-pub const DASHBOARD_FILE: &str = "dashboard";
+pub(crate) const DASHBOARD_FILE: &str = "dashboard";
 
-pub struct Lab {
+pub(super) struct Lab {
     pub site: Site,
 }
 
 /// Held while a command changes the lab. It removes the lab's directory if that is empty.
-pub struct Lock(File, PathBuf);
+pub(super) struct Lock(File, PathBuf);
 
 impl Drop for Lock {
     fn drop(&mut self) {
@@ -32,7 +32,7 @@ impl Drop for Lock {
 }
 
 impl Lab {
-    pub fn locate() -> Result<Self> {
+    pub(super) fn locate() -> Result<Self> {
         let dir = std::path::absolute(std::env::var_os(DIR_VARIABLE).unwrap_or(DEFAULT_DIR.into()))?;
         let dir: PathBuf = dir.components().collect();
         let bytes = dir.as_os_str().as_encoded_bytes();
@@ -46,7 +46,7 @@ impl Lab {
     }
 
     /// For the user's clients.
-    pub fn kubeconfig(&self) -> PathBuf {
+    pub(super) fn kubeconfig(&self) -> PathBuf {
         self.site.base.join("lab.kubeconfig")
     }
 
@@ -64,7 +64,7 @@ impl Lab {
         Ok(())
     }
 
-    pub fn lock(&self) -> Result<Lock> {
+    pub(super) fn lock(&self) -> Result<Lock> {
         self.check_access()?;
         let dir = &self.site.base;
         DirBuilder::new()
@@ -82,24 +82,24 @@ impl Lab {
     }
 
     /// The lab's nodes, if it is running.
-    pub fn find(&self) -> Result<Option<Bench>> {
+    pub(super) fn find(&self) -> Result<Option<Bench>> {
         self.check_access()?;
         let live = self.site.live()?;
         live.iter().find(|dir| dir.join(DASHBOARD_FILE).exists()).map(|dir| Bench::attach(dir)).transpose()
     }
 
-    pub fn inspect<T>(&self, action: impl FnOnce(&Cluster) -> Result<T>) -> Result<T> {
+    pub(super) fn inspect<T>(&self, action: impl FnOnce(&Cluster) -> Result<T>) -> Result<T> {
         let Some(bench) = self.find()? else { bail!("no lab is running: start one with `gaggle lab up`") };
         action(&Cluster::attach(&bench)?)
     }
 
-    pub fn change(&self, action: impl FnOnce(&Cluster) -> Result<()>) -> Result<()> {
+    pub(super) fn change(&self, action: impl FnOnce(&Cluster) -> Result<()>) -> Result<()> {
         let _lock = self.lock()?;
         self.inspect(action)
     }
 
     /// Returns whether there was anything to remove.
-    pub fn remove(&self) -> Result<bool> {
+    pub(super) fn remove(&self) -> Result<bool> {
         let found = self.site.remove_all()?;
         if self.kubeconfig().exists() {
             fs::remove_file(self.kubeconfig())?;

@@ -15,18 +15,18 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 
 /// In the cluster's directory.
-pub const ADDRESS_FILE: &str = "api-address";
-pub const DOCKER_SOCKET: &str = "machine-docker.sock";
+pub(crate) const ADDRESS_FILE: &str = "api-address";
+pub(crate) const DOCKER_SOCKET: &str = "machine-docker.sock";
 /// After an error of `accept`, such as a lack of descriptors.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// The socket of the machine's Docker.
-pub fn machine_docker() -> PathBuf {
+pub(crate) fn machine_docker() -> PathBuf {
     let host = std::env::var("DOCKER_HOST").unwrap_or_default();
     if host.is_empty() { "/var/run/docker.sock".into() } else { host.trim_start_matches("unix://").into() }
 }
 
-pub fn run(dir: &Path) -> Result<()> {
+pub(super) fn run(dir: &Path) -> Result<()> {
     // Both live as long as the process.
     let bench = Box::leak(Box::new(Bench::attach(dir)?));
     let router = &*Box::leak(Box::new(Router { cluster: Cluster::attach(bench)?, last: Mutex::new(1) }));

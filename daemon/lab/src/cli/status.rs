@@ -7,7 +7,7 @@ use crate::nemesis::repair::Repairs;
 use anyhow::Result;
 use gaggle_client::say;
 
-pub fn run(lab: &Lab, cluster: &Cluster) -> Result<()> {
+pub(super) fn run(lab: &Lab, cluster: &Cluster) -> Result<()> {
     let leader = cluster.leader().ok();
     say(&format!("{:<6}{:<16}{:<8}STATE", "NODE", "ADDRESS", "ROLE"));
     for node in cluster.bench.desktops() {

@@ -16,13 +16,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-pub const DEFAULT_NODES: u8 = 5;
-pub const DEFAULT_DISK_GIB: u16 = 20;
-pub const MAX_NODES: i64 = 30;
+pub(crate) const DEFAULT_NODES: u8 = 5;
+pub(crate) const DEFAULT_DISK_GIB: u16 = 20;
+pub(crate) const MAX_NODES: i64 = 30;
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Args, Debug)]
-pub struct UpArgs {
+pub(super) struct UpArgs {
     /// How many nodes may vote and hold copies
     #[arg(long, value_name = "N", default_value_t = DEFAULT_NODES, value_parser = value_parser!(u8).range(1..=MAX_NODES))]
     pub nodes: u8,
@@ -43,7 +43,7 @@ fn parse_grace(text: &str) -> Result<Duration> {
     Ok(grace)
 }
 
-pub fn run(lab: &Lab, args: &UpArgs) -> Result<()> {
+pub(super) fn run(lab: &Lab, args: &UpArgs) -> Result<()> {
     start(lab, args)?;
     lab.inspect(|cluster| status::run(lab, cluster))?;
     eprintln!("\nTry: gaggle --kubeconfig {} get nodes", lab.kubeconfig().display());
@@ -51,7 +51,7 @@ pub fn run(lab: &Lab, args: &UpArgs) -> Result<()> {
 }
 
 /// Leaves nothing if it fails.
-pub fn start(lab: &Lab, args: &UpArgs) -> Result<()> {
+pub(super) fn start(lab: &Lab, args: &UpArgs) -> Result<()> {
     machine::check()?;
     ensure!(
         lab.find()?.is_none(),
@@ -131,7 +131,7 @@ fn publish(lab: &Lab, mut bench: Bench) -> Result<()> {
 }
 
 /// A data directory that makes gaggle's commands talk to the lab, also on a machine that is itself a node.
-pub fn client_dir(layout: &Layout) -> PathBuf {
+pub(crate) fn client_dir(layout: &Layout) -> PathBuf {
     layout.dir.join("client")
 }
 

@@ -60,7 +60,7 @@ impl Stop {
 
 /// How many generations of logs a run of so long needs.
 #[must_use]
-pub fn generations(run: Duration) -> usize {
+pub(crate) fn generations(run: Duration) -> usize {
     1 + usize::try_from(run.as_secs()).unwrap_or(usize::MAX / 60) * GENERATIONS_PER_MINUTE / 60
 }
 
@@ -373,7 +373,7 @@ pub fn version(object: &Value) -> Option<Version> {
 }
 
 /// Created automatically in every namespace.
-pub const NOT_OURS: &str = "kube-root-ca.crt";
+pub(crate) const NOT_OURS: &str = "kube-root-ca.crt";
 
 /// Parses a list, without the objects that no client created.
 #[must_use]

@@ -11,21 +11,21 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-pub const NAMESPACE: &str = "gaggle-chaos";
-pub const IMAGE: &str = "gaggle-chaos:1";
+pub(crate) const NAMESPACE: &str = "gaggle-chaos";
+pub(crate) const IMAGE: &str = "gaggle-chaos:1";
 /// The time that work has to finish on a healthy cluster.
-pub const FINISHES_WITHIN: Duration = Duration::from_secs(240);
+pub(crate) const FINISHES_WITHIN: Duration = Duration::from_secs(240);
 
-pub fn core(resource: &str) -> String {
+pub(crate) fn core(resource: &str) -> String {
     format!("/api/v1/namespaces/{NAMESPACE}/{resource}")
 }
 
-pub fn apps(resource: &str) -> String {
+pub(crate) fn apps(resource: &str) -> String {
     format!("/apis/apps/v1/namespaces/{NAMESPACE}/{resource}")
 }
 
 /// Creates the namespace and loads the image, unless that was done.
-pub fn prepare(bench: &Bench, access: &Access) -> Result<()> {
+pub(crate) fn prepare(bench: &Bench, access: &Access) -> Result<()> {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}});
     access.create("/api/v1/namespaces", &namespace)?;
     let files = bench.layout().dir.join("evidence/image");
@@ -55,7 +55,7 @@ fn copy_into(root: &Path, file: &Path, path: &Path) -> Result<()> {
 }
 
 /// Removes the objects and records of the last run.
-pub fn clear(bench: &Bench, access: &Access) -> Result<()> {
+pub(crate) fn clear(bench: &Bench, access: &Access) -> Result<()> {
     poll(FINISHES_WITHIN, "the workloads' namespaces to be deleted", || {
         let delete = |name| access.delete(&format!("/api/v1/namespaces/{name}"));
         Ok((delete(NAMESPACE)? & delete(clients::NAMESPACE)?).then_some(()))
@@ -68,14 +68,14 @@ pub fn clear(bench: &Bench, access: &Access) -> Result<()> {
 }
 
 /// A directory that all nodes see.
-pub fn evidence(bench: &Bench, name: &str) -> Result<PathBuf> {
+pub(crate) fn evidence(bench: &Bench, name: &str) -> Result<PathBuf> {
     let dir = bench.layout().dir.join("evidence").join(name);
     fs::create_dir_all(&dir).with_context(|| format!("creating {}", dir.display()))?;
     Ok(dir)
 }
 
 /// The spec of a pod that runs a script, with `evidence` mounted at `/out`.
-pub fn pod(script: &str, evidence: &Path) -> Value {
+pub(crate) fn pod(script: &str, evidence: &Path) -> Value {
     json!({
         "terminationGracePeriodSeconds": 1,
         "volumes": [{"name": "out", "hostPath": {"path": evidence, "type": "Directory"}}],
@@ -87,7 +87,7 @@ pub fn pod(script: &str, evidence: &Path) -> Value {
 }
 
 /// A Deployment, StatefulSet or DaemonSet whose pods have the label `app=NAME`.
-pub fn controller(kind: &str, name: &str, replicas: Option<usize>, pod: Value) -> Value {
+pub(crate) fn controller(kind: &str, name: &str, replicas: Option<usize>, pod: Value) -> Value {
     let labels = json!({"app": name});
     let mut spec = json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}});
     if let Some(replicas) = replicas {

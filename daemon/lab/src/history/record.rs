@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 /// Entries of one history. Half an hour makes a tenth of this; beyond it the clients stop, and the run says so.
-pub const MAX_ENTRIES: usize = 2_000_000;
+pub(crate) const MAX_ENTRIES: usize = 2_000_000;
 
 /// The data of a ConfigMap.
 pub type Fields = BTreeMap<String, String>;
@@ -232,7 +232,7 @@ impl Recorder {
     }
 
     /// Records an invocation, before anything is sent.
-    pub fn invoke(&self, client: usize, desktop: usize, action: &Action) -> usize {
+    pub(crate) fn invoke(&self, client: usize, desktop: usize, action: &Action) -> usize {
         let mut inner = self.lock();
         let op = inner.next_op;
         inner.next_op += 1;
@@ -268,7 +268,7 @@ impl Recorder {
 
     /// Since the beginning.
     #[must_use]
-    pub fn now_us(&self) -> u64 {
+    pub(crate) fn now_us(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 

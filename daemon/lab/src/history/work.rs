@@ -113,7 +113,7 @@ impl Work {
     }
 
     /// Creates bare pods through any node until the run ends. Creation may fail; the check is that none starts twice.
-    pub fn make_singles(&self, access: &Access, seed: &Seed, stop: &Stop) {
+    pub(crate) fn make_singles(&self, access: &Access, seed: &Seed, stop: &Stop) {
         let mut seed = seed.part("singles", 0);
         for number in 0..SINGLES {
             if stop.wait(PAUSE) {

@@ -62,12 +62,12 @@ pub(crate) struct Roles {
 
 impl Roles {
     /// Waits for a leader.
-    pub fn of(cluster: &Cluster) -> Result<Self> {
+    pub(crate) fn of(cluster: &Cluster) -> Result<Self> {
         let leader = poll(SETTLES_WITHIN, "a leader", || cluster.leader().map(Some))?;
         Ok(Self { leader, hosts: cluster.hosts() })
     }
 
-    pub fn node(&self, who: &Who) -> usize {
+    pub(crate) fn node(&self, who: &Who) -> usize {
         match *who {
             Who::Leader => self.leader,
             Who::Other(number) if number + 1 < self.leader => number + 1,
@@ -77,7 +77,7 @@ impl Roles {
         }
     }
 
-    pub fn describe(&self, faults: &[Fault]) -> String {
+    pub(crate) fn describe(&self, faults: &[Fault]) -> String {
         let faults: Vec<_> =
             faults.iter().map(|fault| fault.describe(|who| format!("d{}", self.node(who)))).collect();
         faults.join(" + ")

@@ -22,7 +22,7 @@ pub(crate) enum Action {
 
 impl Action {
     /// The fault that takes the same nodes out of the cluster.
-    pub fn as_fault(&self) -> Option<Fault> {
+    pub(crate) fn as_fault(&self) -> Option<Fault> {
         match self {
             Self::Node(fault) => Some(fault.clone()),
             Self::PowerLoss(who) => Some(Fault::PowerCut(who.clone())),
@@ -31,12 +31,12 @@ impl Action {
     }
 
     /// In the words of `gaggle lab fault`, with nodes named by their role.
-    pub fn planned(&self) -> String {
+    pub(crate) fn planned(&self) -> String {
         self.describe(&Who::to_string)
     }
 
     /// As [`Action::planned`], with all that a replay needs.
-    pub fn words(&self) -> String {
+    pub(crate) fn words(&self) -> String {
         match self {
             Self::Node(Fault::Shutdown(_, order)) if !order.is_empty() => {
                 format!("{} --start-order {}", self.planned(), join(order, &Who::to_string, ","))
@@ -68,7 +68,7 @@ pub(crate) struct Injection<'a> {
 }
 
 impl<'a> Injection<'a> {
-    pub fn aim(cluster: &'a Cluster<'a>, roles: Roles, actions: &'a [Action]) -> Result<Self> {
+    pub(crate) fn aim(cluster: &'a Cluster<'a>, roles: Roles, actions: &'a [Action]) -> Result<Self> {
         let aim = |action: &'a Action| match action {
             Action::Pods(fault) => Ok((action, fault.targets(cluster)?)),
             _ => Ok((action, Vec::new())),
@@ -77,7 +77,7 @@ impl<'a> Injection<'a> {
     }
 
     /// By node and pod.
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let each = self.actions.iter().map(|(action, pods)| self.describe_one(action, pods));
         each.collect::<Vec<_>>().join(" + ")
     }
@@ -90,7 +90,7 @@ impl<'a> Injection<'a> {
     }
 
     /// The faults last until `heal`.
-    pub fn inject(&self) -> Result<()> {
+    pub(crate) fn inject(&self) -> Result<()> {
         let Self { cluster, roles, .. } = self;
         let numbers = |who: &[Who]| who.iter().map(|who| roles.node(who)).collect::<Vec<_>>();
         self.actions.iter().try_for_each(|(action, pods)| match action {

@@ -115,14 +115,14 @@ impl Fault {
 
     /// Whether it is a network fault.
     #[must_use]
-    pub fn is_of_network(&self) -> bool {
+    pub(crate) fn is_of_network(&self) -> bool {
         matches!(self, Self::Cut(_) | Self::OneWay(..) | Self::Flap(..) | Self::Lossy(_) | Self::Delay(_))
     }
 
     /// Whether the node keeps running its containers but cannot kill them in time. At-most-once pods are safe only while such a
     /// node stays connected.
     #[must_use]
-    pub fn hinders_ending(&self) -> bool {
+    pub(crate) fn hinders_ending(&self) -> bool {
         matches!(
             self,
             Self::Kill(_) | Self::KillAll | Self::StuckEngine(_) | Self::StopEngine(_) | Self::Starve(..)
@@ -132,7 +132,7 @@ impl Fault {
     /// Whether the two can be combined: a node has one fault at a time, a second network fault would undo the first, and a node
     /// that cannot fence is not also partitioned off.
     #[must_use]
-    pub fn goes_with(&self, other: &Self) -> bool {
+    pub(crate) fn goes_with(&self, other: &Self) -> bool {
         let (ours, theirs) = (self.of(), other.of());
         let disjoint = ours.iter().collect::<BTreeSet<_>>().is_disjoint(&theirs.iter().collect());
         let of_network = [self, other].iter().filter(|fault| fault.is_of_network()).count();

@@ -31,14 +31,14 @@ pub(crate) enum Overload {
 
 impl Overload {
     /// In the words of `gaggle lab fault`.
-    pub fn describe(self) -> String {
+    pub(crate) fn describe(self) -> String {
         match self {
             Self::Starve { percent } => format!("starve all {percent}"),
             Self::SlowDisk { writes_per_second } => format!("slow-disk all {writes_per_second}"),
         }
     }
 
-    pub fn inject(self, cluster: &Cluster, roles: &Roles) -> Result<()> {
+    pub(crate) fn inject(self, cluster: &Cluster, roles: &Roles) -> Result<()> {
         match self {
             Self::Starve { percent } => cluster
                 .nodes()

@@ -75,12 +75,12 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub fn is_of_pods(self) -> bool {
+    pub(crate) fn is_of_pods(self) -> bool {
         matches!(self, Self::KillPods | Self::PausePods | Self::IsolatePods)
     }
 
     /// The others must be asked for, since a further kind changes the faults of every seed.
-    pub fn is_default(self) -> bool {
+    pub(crate) fn is_default(self) -> bool {
         self != Self::PowerLoss && !self.is_of_pods()
     }
 
@@ -118,7 +118,7 @@ pub(crate) struct Choices {
 /// What the plan needs of the nodes before their daemons start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Fitting {
-    pub own_clock: bool,
+    pub(crate) own_clock: bool,
     pub own_disk: bool,
 }
 

@@ -49,7 +49,7 @@ impl fmt::Display for PodFault {
 
 impl PodFault {
     /// Not empty.
-    pub fn targets(&self, cluster: &Cluster) -> Result<Vec<Target>> {
+    pub(crate) fn targets(&self, cluster: &Cluster) -> Result<Vec<Target>> {
         let selector = &self.selector;
         let path = format!("/api/v1/pods?labelSelector={}", utf8_percent_encode(selector, NON_ALPHANUMERIC));
         let mut pods: Vec<Pod> =
@@ -86,12 +86,12 @@ impl Effect {
         }
     }
 
-    pub fn describe(self, pods: &[Target]) -> String {
+    pub(crate) fn describe(self, pods: &[Target]) -> String {
         let names: Vec<_> = pods.iter().map(|pod| pod.name.as_str()).collect();
         format!("{} {}", self.name(), names.join(" "))
     }
 
-    pub fn inject(self, cluster: &Cluster, pods: &[Target]) -> Result<()> {
+    pub(crate) fn inject(self, cluster: &Cluster, pods: &[Target]) -> Result<()> {
         let bench = cluster.bench;
         let mut repairs = Repairs::load(bench)?;
         for pod in pods {

@@ -44,12 +44,12 @@ impl Repairs {
         bench.layout().dir.join("repairs.json")
     }
 
-    pub fn load(bench: &Bench) -> Result<Self> {
+    pub(crate) fn load(bench: &Bench) -> Result<Self> {
         let file = Self::file(bench);
         Ok(if file.exists() { serde_json::from_slice(&std::fs::read(file)?)? } else { Self::default() })
     }
 
-    pub fn save(&self, bench: &Bench) -> Result<()> {
+    pub(crate) fn save(&self, bench: &Bench) -> Result<()> {
         let file = Self::file(bench);
         let new = file.with_extension("new");
         std::fs::write(&new, serde_json::to_vec(self)?)?;

@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// The history of the writes workload must fit into memory.
-pub const MAX_MINUTES: f64 = 120.0;
+pub(crate) const MAX_MINUTES: f64 = 120.0;
 /// A random schedule's last step may begin just before its time is up, and overloads come on top.
 const MAX_SECONDS: f64 = 2.0 * 60.0 * MAX_MINUTES;
 
@@ -26,12 +26,12 @@ pub(crate) struct Stage {
 
 impl Stage {
     /// Its faults, with nodes named by their role.
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         self.actions.iter().map(Action::planned).collect::<Vec<_>>().join(" + ")
     }
 
     /// Whether it only slows the nodes down.
-    pub fn is_overload(&self) -> bool {
+    pub(crate) fn is_overload(&self) -> bool {
         !self.actions.is_empty() && self.actions.iter().all(|action| matches!(action, Action::Overload(_)))
     }
 }
@@ -95,7 +95,7 @@ fn typed<T: DeserializeOwned>(value: &Value) -> Result<T> {
 
 impl Replay {
     /// Reads JSON or YAML.
-    pub fn read(bytes: &[u8]) -> Result<Self> {
+    pub(crate) fn read(bytes: &[u8]) -> Result<Self> {
         let text = decode(bytes).map_err(anyhow::Error::msg)?;
         let mut documents =
             read_all(&text).map_err(|error| anyhow!("it is not valid {}: {}", error.format, error.why))?;
@@ -111,7 +111,7 @@ impl Replay {
     }
 
     /// Not empty.
-    pub fn stages(&self, size: Size) -> Result<Vec<Stage>> {
+    pub(crate) fn stages(&self, size: Size) -> Result<Vec<Stage>> {
         let entries = match (&self.schedule, self.seed) {
             (Some(entries), _) if !entries.is_empty() => entries,
             (None, Some(seed)) => {

@@ -16,7 +16,7 @@ const MAX_DELAY: Duration = Duration::from_secs(10);
 const MAX_JUMP: Duration = Duration::from_secs(10 * 365 * 86_400);
 
 #[derive(Debug, Subcommand)]
-pub enum Words {
+pub(crate) enum Words {
     /// Kill the daemon; its containers go on
     Kill(Nodes),
     /// Stop the daemon cleanly
@@ -100,7 +100,7 @@ pub enum Words {
 }
 
 #[derive(Args, Debug)]
-pub struct Pods {
+pub(crate) struct Pods {
     /// A label selector, for all namespaces
     #[arg(required = true)]
     selector: Vec<String>,
@@ -117,7 +117,7 @@ impl Pods {
 }
 
 #[derive(Args, Debug)]
-pub struct Nodes {
+pub(crate) struct Nodes {
     #[arg(required = true)]
     nodes: Vec<String>,
 }
@@ -146,7 +146,7 @@ fn parse_minutes(text: &str) -> Result<i64> {
 }
 
 /// An empty selector would match every pod. The API checks the rest.
-pub fn parse_selector(text: &str) -> Result<String> {
+pub(crate) fn parse_selector(text: &str) -> Result<String> {
     let words: Vec<_> = text.split_whitespace().collect();
     ensure!(
         !words.is_empty() && words.iter().all(|word| !word.starts_with('-')),
@@ -156,7 +156,7 @@ pub fn parse_selector(text: &str) -> Result<String> {
 }
 
 /// The number of a node that is named `d3` or `3`.
-pub fn number(name: &str, count: usize) -> Result<usize> {
+pub(crate) fn number(name: &str, count: usize) -> Result<usize> {
     let number =
         name.strip_prefix('d').unwrap_or(name).parse().ok().filter(|number| (1..=count).contains(number));
     Ok(number.ok_or_else(|| Usage(format!("there is no node {name:?}: write d1 to d{count}, or leader")))?)
@@ -164,7 +164,7 @@ pub fn number(name: &str, count: usize) -> Result<usize> {
 
 /// The size of a lab.
 #[derive(Debug, Clone, Copy)]
-pub struct Size {
+pub(crate) struct Size {
     pub hosts: usize,
     pub guests: usize,
 }
@@ -203,7 +203,7 @@ struct Line {
 }
 
 /// Reads a fault of a schedule, which may name nodes by their role.
-pub fn parse(line: &str, size: Size) -> Result<Vec<Action>> {
+pub(crate) fn parse(line: &str, size: Size) -> Result<Vec<Action>> {
     let parsed = Line::try_parse_from(line.split_whitespace()).map_err(|error| {
         let text = error.to_string();
         let cause = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
@@ -223,7 +223,7 @@ pub fn parse(line: &str, size: Size) -> Result<Vec<Action>> {
 }
 
 /// Resolves names, and refuses a node that one fault names twice.
-pub struct Resolver<'a> {
+pub(crate) struct Resolver<'a> {
     count: usize,
     find: &'a dyn Fn(&str) -> Result<Who>,
     named: BTreeSet<Who>,
@@ -231,7 +231,7 @@ pub struct Resolver<'a> {
 
 impl<'a> Resolver<'a> {
     /// For a lab of `count` nodes.
-    pub fn new(count: usize, find: &'a dyn Fn(&str) -> Result<Who>) -> Self {
+    pub(crate) fn new(count: usize, find: &'a dyn Fn(&str) -> Result<Who>) -> Self {
         Self { count, find, named: BTreeSet::new() }
     }
 
@@ -259,7 +259,7 @@ impl<'a> Resolver<'a> {
         Ok(self.all(args)?.into_iter().map(fault).map(Action::Node).collect())
     }
 
-    pub fn actions(mut self, args: Words) -> Result<Vec<Action>> {
+    pub(crate) fn actions(mut self, args: Words) -> Result<Vec<Action>> {
         let fault = match args {
             Words::Kill(nodes) => Fault::Kill(self.all(&nodes)?),
             Words::Stop(nodes) => return self.each(&nodes, Fault::Leave),

@@ -15,7 +15,7 @@ pub(crate) struct Selection<'a> {
     /// The end of the names. Empty for all.
     pub suffix: &'a str,
     /// It stands for the results that do not end so.
-    pub is_inverted: bool,
+    pub(crate) is_inverted: bool,
 }
 
 impl<'a> Selection<'a> {

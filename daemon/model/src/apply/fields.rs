@@ -33,7 +33,7 @@ impl Step {
         }
     }
 
-    pub fn as_field(&self) -> Option<&str> {
+    pub(crate) fn as_field(&self) -> Option<&str> {
         self.0.strip_prefix("f:")
     }
 }
@@ -147,7 +147,7 @@ impl Fields {
     }
 
     /// The set, and the fields on the way to what is in it, as far as `named` says that they are a type's own.
-    pub fn with_named<C: Copy>(
+    pub(crate) fn with_named<C: Copy>(
         &self,
         at: C,
         named: &impl Fn(C, &str) -> bool,
@@ -209,7 +209,7 @@ impl Fields {
     }
 
     /// Reads `FieldsV1`; `None` if it is none.
-    pub fn from_json(json: &Value) -> Option<Self> {
+    pub(crate) fn from_json(json: &Value) -> Option<Self> {
         let steps = json.as_object()?.iter().filter(|(step, _)| *step != ".");
         let branches = steps.map(|(step, below)| {
             let inner = below.as_object()?;

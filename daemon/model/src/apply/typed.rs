@@ -10,10 +10,10 @@ use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A type, where it is known.
-pub type Of<'a> = Option<Node<'a>>;
+pub(super) type Of<'a> = Option<Node<'a>>;
 
 /// The type below a step.
-pub fn down<'a>(of: Of<'a>, step: &Step) -> Of<'a> {
+pub(super) fn down<'a>(of: Of<'a>, step: &Step) -> Of<'a> {
     match step.as_field() {
         Some(name) => of?.child(name),
         None => of?.items(),
@@ -91,7 +91,7 @@ fn malformed(path: &[Step]) -> impl Fn(String) -> Malformed + use<> {
 ///
 /// # Errors
 /// A list whose elements cannot be told apart.
-pub fn fields_of(object: &Value, of: Of<'_>) -> Result<Fields, Malformed> {
+pub(crate) fn fields_of(object: &Value, of: Of<'_>) -> Result<Fields, Malformed> {
     let mut fields = Fields::default();
     add_fields(object, of, &mut Vec::new(), &mut fields)?;
     Ok(fields)
@@ -129,7 +129,7 @@ fn add_fields(value: &Value, of: Of<'_>, path: &mut Vec<Step>, fields: &mut Fiel
 
 /// What an object has that another one has not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Difference {
+pub(super) struct Difference {
     pub added: Fields,
     pub modified: Fields,
     pub removed: Fields,
@@ -137,7 +137,7 @@ pub struct Difference {
 
 impl Difference {
     /// What somebody set.
-    pub fn set(&self) -> Fields {
+    pub(super) fn set(&self) -> Fields {
         self.added.clone().union(&self.modified)
     }
 }
@@ -146,7 +146,7 @@ impl Difference {
 ///
 /// # Errors
 /// A list whose elements cannot be told apart.
-pub fn compare(before: &Value, after: &Value, of: Of<'_>) -> Result<Difference, Malformed> {
+pub(super) fn compare(before: &Value, after: &Value, of: Of<'_>) -> Result<Difference, Malformed> {
     let mut difference = Difference::default();
     add_difference(Some(before), Some(after), of, &mut Vec::new(), &mut difference)?;
     Ok(difference)
@@ -227,7 +227,7 @@ fn compare_elements(
 ///
 /// # Errors
 /// A list whose elements cannot be told apart, or that wishes for one twice.
-pub fn merge(object: &Value, desired: &Value, of: Of<'_>) -> Result<Value, Malformed> {
+pub(super) fn merge(object: &Value, desired: &Value, of: Of<'_>) -> Result<Value, Malformed> {
     merge_at(Some(object), desired, of, &mut Vec::new())
 }
 
@@ -315,7 +315,7 @@ fn merge_lists(
 }
 
 /// The object without these fields.
-pub fn remove(object: &Value, fields: &Fields, of: Of<'_>) -> Value {
+pub(super) fn remove(object: &Value, fields: &Fields, of: Of<'_>) -> Value {
     match (parts(of), object) {
         (Parts::Object, Value::Object(members)) => {
             let left = members.iter().filter_map(|(key, member)| {
@@ -346,6 +346,6 @@ fn remove_below(value: &Value, step: &Step, fields: &Fields, of: Of<'_>) -> Opti
 }
 
 /// The set with the fields of structs that lead to what is in it.
-pub fn with_named(fields: &Fields, of: Of<'_>) -> Fields {
+pub(crate) fn with_named(fields: &Fields, of: Of<'_>) -> Fields {
     fields.with_named(of, &|of, name| of.is_some_and(|of| of.has_field(name)), &|of, step| down(of, step))
 }

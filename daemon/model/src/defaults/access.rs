@@ -5,7 +5,7 @@ use serde_json::Value;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-pub fn binding(binding: &mut Value) {
+pub(crate) fn binding(binding: &mut Value) {
     default_to(child(binding, "roleRef"), "apiGroup", GROUP);
     for subject in items_mut(binding, "subjects") {
         if matches!(text(subject, "/kind"), "User" | "Group") {

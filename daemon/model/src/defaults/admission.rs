@@ -3,7 +3,7 @@
 use crate::value::{child, default_to, items_mut};
 use serde_json::Value;
 
-pub fn webhooks(object: &mut Value) {
+pub(crate) fn webhooks(object: &mut Value) {
     for hook in items_mut(object, "webhooks") {
         default_to(hook, "failurePolicy", "Fail");
         default_to(hook, "timeoutSeconds", 10);
@@ -15,18 +15,18 @@ pub fn webhooks(object: &mut Value) {
     }
 }
 
-pub fn mutating_webhooks(object: &mut Value) {
+pub(crate) fn mutating_webhooks(object: &mut Value) {
     webhooks(object);
     items_mut(object, "webhooks").iter_mut().for_each(|hook| default_to(hook, "reinvocationPolicy", "Never"));
 }
 
-pub fn policy(object: &mut Value) {
+pub(crate) fn policy(object: &mut Value) {
     let spec = child(object, "spec");
     default_to(spec, "failurePolicy", "Fail");
     resources(spec.get_mut("matchConstraints"));
 }
 
-pub fn binding(object: &mut Value) {
+pub(crate) fn binding(object: &mut Value) {
     resources(child(object, "spec").get_mut("matchResources"));
 }
 

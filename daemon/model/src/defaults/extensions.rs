@@ -4,7 +4,7 @@ use crate::value::{as_map, child, default_to, is_set, items, set, text};
 use gaggle_sched::controller::definition::CLEANUP;
 use serde_json::{Value, json};
 
-pub fn definition(definition: &mut Value) {
+pub(crate) fn definition(definition: &mut Value) {
     // It is held until its objects are gone, whoever deletes it, and however it was edited meanwhile.
     if !is_set(definition, "/metadata/deletionTimestamp") {
         let metadata = child(definition, "metadata");
@@ -26,7 +26,7 @@ pub fn definition(definition: &mut Value) {
     }
 }
 
-pub fn service(service: &mut Value) {
+pub(crate) fn service(service: &mut Value) {
     if let Some(named) = service.pointer_mut("/spec/service").filter(|named| named.is_object()) {
         default_to(named, "port", 443);
     }

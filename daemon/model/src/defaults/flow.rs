@@ -3,11 +3,11 @@
 use crate::value::{as_map, child, default_to, text};
 use serde_json::Value;
 
-pub fn schema(schema: &mut Value) {
+pub(crate) fn schema(schema: &mut Value) {
     number(child(schema, "spec"), "matchingPrecedence", 1000);
 }
 
-pub fn level(level: &mut Value) {
+pub(crate) fn level(level: &mut Value) {
     let spec = child(level, "spec");
     match text(spec, "/type") {
         "Exempt" => {

@@ -2,35 +2,35 @@
 //!
 //! Every function may be run again on its own result and changes nothing then: updates are defaulted too.
 
-pub mod access;
-pub mod admission;
-pub mod extensions;
-pub mod flow;
-pub mod network;
+pub(crate) mod access;
+pub(crate) mod admission;
+pub(crate) mod extensions;
+pub(crate) mod flow;
+pub(crate) mod network;
 mod pod;
-pub mod policy;
-pub mod storage;
+pub(crate) mod policy;
+pub(crate) mod storage;
 
 use super::value::{as_map, child, default_to, items_mut, pairs, remove, set, text};
 use base64::Engine;
 use gaggle_sched::allocator::is_external;
 use serde_json::{Value, json};
 
-pub fn pod(pod: &mut Value) {
+pub(crate) fn pod(pod: &mut Value) {
     let spec = child(pod, "spec");
     pod::spec(spec);
     pod::of_pod(spec);
 }
 
 /// The label that lets selectors name a namespace.
-pub fn namespace(namespace: &mut Value) {
+pub(crate) fn namespace(namespace: &mut Value) {
     let name = text(namespace, "/metadata/name").to_owned();
     set(child(child(namespace, "metadata"), "labels"), "kubernetes.io/metadata.name", name);
     default_to(child(namespace, "status"), "phase", "Active");
 }
 
 /// `stringData` is a way to write `data`, and is never read back.
-pub fn secret(secret: &mut Value) {
+pub(crate) fn secret(secret: &mut Value) {
     default_to(secret, "type", "Opaque");
     let Some(plain) = remove(secret, "stringData") else { return };
     let encode = |text: &str| base64::engine::general_purpose::STANDARD.encode(text);
@@ -39,7 +39,7 @@ pub fn secret(secret: &mut Value) {
     }
 }
 
-pub fn service(service: &mut Value) {
+pub(crate) fn service(service: &mut Value) {
     let spec = child(service, "spec");
     default_to(spec, "type", "ClusterIP");
     default_to(spec, "sessionAffinity", "None");
@@ -92,7 +92,7 @@ fn families(spec: &mut Value) {
     }
 }
 
-pub fn deployment(deployment: &mut Value) {
+pub(crate) fn deployment(deployment: &mut Value) {
     let spec = child(deployment, "spec");
     default_to(spec, "replicas", 1);
     default_to(spec, "revisionHistoryLimit", 10);
@@ -107,13 +107,13 @@ pub fn deployment(deployment: &mut Value) {
     template(spec);
 }
 
-pub fn replica_set(set: &mut Value) {
+pub(crate) fn replica_set(set: &mut Value) {
     let spec = child(set, "spec");
     default_to(spec, "replicas", 1);
     template(spec);
 }
 
-pub fn stateful_set(set: &mut Value) {
+pub(crate) fn stateful_set(set: &mut Value) {
     let spec = child(set, "spec");
     default_to(spec, "replicas", 1);
     default_to(spec, "revisionHistoryLimit", 10);
@@ -155,7 +155,7 @@ fn labels_of_template(owner: &mut Value) {
 }
 
 /// Labels and selector are the template's where they were left out.
-pub fn replication_controller(controller: &mut Value) {
+pub(crate) fn replication_controller(controller: &mut Value) {
     let labels = controller.pointer("/spec/template/metadata/labels").cloned();
     if let Some(labels) = labels.filter(|labels| !has_no_fields(Some(labels)))
         && has_no_fields(controller.pointer("/spec/selector"))
@@ -170,11 +170,11 @@ pub fn replication_controller(controller: &mut Value) {
     }
 }
 
-pub fn pod_template(object: &mut Value) {
+pub(crate) fn pod_template(object: &mut Value) {
     template(object);
 }
 
-pub fn autoscaler(scaler: &mut Value) {
+pub(crate) fn autoscaler(scaler: &mut Value) {
     let spec = child(scaler, "spec");
     default_to(spec, "minReplicas", 1);
     if spec.get("metrics").and_then(Value::as_array).is_none_or(Vec::is_empty) {
@@ -196,7 +196,7 @@ pub fn autoscaler(scaler: &mut Value) {
     }
 }
 
-pub fn daemon_set(set: &mut Value) {
+pub(crate) fn daemon_set(set: &mut Value) {
     let spec = child(set, "spec");
     default_to(spec, "revisionHistoryLimit", 10);
     let strategy = child(spec, "updateStrategy");
@@ -209,13 +209,13 @@ pub fn daemon_set(set: &mut Value) {
     template(spec);
 }
 
-pub fn job(job: &mut Value) {
+pub(crate) fn job(job: &mut Value) {
     job_spec(child(job, "spec"));
     job_selector(job);
     labels_of_template(job);
 }
 
-pub fn cron_job(cron_job: &mut Value) {
+pub(crate) fn cron_job(cron_job: &mut Value) {
     let spec = child(cron_job, "spec");
     default_to(spec, "concurrencyPolicy", "Allow");
     default_to(spec, "suspend", false);

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 /// Of a container's bounds each says the next one that was left out: the most is the limit, the limit is the request, and
 /// the least is the request of what has none.
-pub fn limit_range(range: &mut Value) {
+pub(crate) fn limit_range(range: &mut Value) {
     for item in items_mut(child(range, "spec"), "limits") {
         if text(item, "/type") == "Container" {
             fill(item, "max", "default");
@@ -23,6 +23,6 @@ fn fill(item: &mut Value, from: &str, to: &str) {
     }
 }
 
-pub fn priority_class(class: &mut Value) {
+pub(crate) fn priority_class(class: &mut Value) {
     default_to(class, "preemptionPolicy", "PreemptLowerPriority");
 }

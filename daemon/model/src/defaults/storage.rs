@@ -3,7 +3,7 @@
 use crate::value::{as_map, child, default_to, items, pairs, remove, set};
 use serde_json::{Value, json};
 
-pub fn volume(volume: &mut Value) {
+pub(crate) fn volume(volume: &mut Value) {
     let spec = child(volume, "spec");
     default_to(spec, "persistentVolumeReclaimPolicy", "Retain");
     default_to(spec, "volumeMode", "Filesystem");
@@ -12,7 +12,7 @@ pub fn volume(volume: &mut Value) {
     }
 }
 
-pub fn claim(claim: &mut Value) {
+pub(crate) fn claim(claim: &mut Value) {
     let spec = child(claim, "spec");
     default_to(spec, "volumeMode", "Filesystem");
     // As charts write it where nothing was chosen.
@@ -27,12 +27,12 @@ pub fn claim(claim: &mut Value) {
     }
 }
 
-pub fn class(class: &mut Value) {
+pub(crate) fn class(class: &mut Value) {
     default_to(class, "reclaimPolicy", "Delete");
     default_to(class, "volumeBindingMode", "Immediate");
 }
 
-pub fn driver(driver: &mut Value) {
+pub(crate) fn driver(driver: &mut Value) {
     let spec = child(driver, "spec");
     default_to(spec, "attachRequired", true);
     default_to(spec, "fsGroupPolicy", "ReadWriteOnceWithFSType");

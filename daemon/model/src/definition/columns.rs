@@ -7,7 +7,7 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 /// One column behind the name.
-pub struct Column {
+pub(super) struct Column {
     name: String,
     kind: String,
     format: String,
@@ -18,7 +18,7 @@ pub struct Column {
 }
 
 /// The columns of a version; the age, where it names none.
-pub fn of(version: &Value) -> Vec<Column> {
+pub(super) fn of(version: &Value) -> Vec<Column> {
     let given = items(version, "/additionalPrinterColumns");
     let age = [json!({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"})];
     let columns = if given.is_empty() { &age[..] } else { given };
@@ -42,7 +42,7 @@ fn column(given: &Value) -> Column {
 }
 
 /// As a table's `columnDefinitions` hold them, the name first.
-pub fn definitions(columns: &[Column]) -> Vec<Value> {
+pub(super) fn definitions(columns: &[Column]) -> Vec<Value> {
     let name =
         json!({"name": "Name", "type": "string", "format": "name", "description": "Name", "priority": 0});
     let others = columns.iter().map(|column| {
@@ -53,7 +53,7 @@ pub fn definitions(columns: &[Column]) -> Vec<Value> {
 }
 
 impl Column {
-    pub fn cell(&self, object: &Value, now: Timestamp) -> Value {
+    pub(super) fn cell(&self, object: &Value, now: Timestamp) -> Value {
         let found = self.path.as_ref().and_then(|path| path.find(object).into_iter().next());
         let Some(found) = found.filter(|found| !found.is_null()) else { return Value::Null };
         match self.kind.as_str() {

@@ -10,7 +10,7 @@ mod scale;
 mod tests;
 pub(crate) mod validate;
 
-pub use crate::structure::{self, check, fill};
+pub(crate) use crate::structure::{self, check, fill};
 
 use super::kinds::{Field, Keeping, Kind, Names, Scope, Strategy, Subresource};
 use super::schema::{Model, Node};
@@ -70,7 +70,7 @@ pub struct Version {
 }
 
 /// The kinds that a definition makes, one for each version that is served; none before it is established.
-pub fn kinds_of(definition: &Value) -> Vec<Kind> {
+pub(crate) fn kinds_of(definition: &Value) -> Vec<Kind> {
     let is_true = |condition: &&Value| text(condition, "/status") == "True";
     let conditions = items(definition, "/status/conditions").iter().filter(is_true);
     let is_established = conditions.into_iter().any(|condition| text(condition, "/type") == "Established");

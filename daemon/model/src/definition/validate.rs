@@ -17,7 +17,7 @@ const SELECTABLE: usize = 8;
 /// Who defines kinds in Kubernetes' own groups says with this that they were approved there.
 const APPROVED: &str = "api-approved.kubernetes.io";
 
-pub fn definition(definition: &Value, problems: &mut Problems) {
+pub(crate) fn definition(definition: &Value, problems: &mut Problems) {
     let (group, plural) = (text(definition, "/spec/group"), text(definition, "/spec/names/plural"));
     if text(definition, "/metadata/name") != format!("{plural}.{group}") {
         let why = "must be spec.names.plural+\".\"+spec.group";
@@ -212,7 +212,7 @@ fn selectable(field: &str, version: &Value, problems: &mut Problems) {
 }
 
 /// What objects are stored under, and what clients have come to know.
-pub fn definition_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn definition_update(new: &Value, old: &Value, problems: &mut Problems) {
     for field in ["group", "names/plural"] {
         let pointer = format!("/spec/{field}");
         problems.same(

@@ -8,8 +8,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use serde_json::{Value, json};
 
-pub const GROUP: &str = "apiextensions.k8s.io";
-pub const KIND: &str = "CustomResourceDefinition";
+pub(super) const GROUP: &str = "apiextensions.k8s.io";
+pub(super) const KIND: &str = "CustomResourceDefinition";
 
 /// Groups are served by the desktops alone.
 const REGISTERED: Strategy =

@@ -11,7 +11,7 @@ const KIND: &str = "VerticalPodAutoscaler";
 pub(crate) static KINDS: LazyLock<Vec<Arc<Kind>>> =
     LazyLock::new(|| definition::kinds_of(&definition()).into_iter().map(Arc::new).collect());
 
-pub fn is_built_in(kind: &Kind) -> bool {
+pub(crate) fn is_built_in(kind: &Kind) -> bool {
     kind.group == GROUP && kind.plural == "verticalpodautoscalers"
 }
 

@@ -1,7 +1,7 @@
 //! Protobuf encoding for tests. The API server's tests include this file too.
 
 /// A field with a length.
-pub fn sized(number: u8, bytes: &[u8]) -> Vec<u8> {
+pub(crate) fn sized(number: u8, bytes: &[u8]) -> Vec<u8> {
     let mut out = vec![number << 3 | 2];
     let mut length = bytes.len();
     while length >= 0x80 {
@@ -13,11 +13,11 @@ pub fn sized(number: u8, bytes: &[u8]) -> Vec<u8> {
     out
 }
 
-pub fn number(number: u8, value: u8) -> Vec<u8> {
+pub(crate) fn number(number: u8, value: u8) -> Vec<u8> {
     vec![number << 3, value]
 }
 
-pub fn enveloped(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
+pub(crate) fn enveloped(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
     let meta = [sized(1, api_version.as_bytes()), sized(2, kind.as_bytes())].concat();
     [b"k8s\0".to_vec(), sized(1, &meta), sized(2, raw)].concat()
 }

@@ -16,7 +16,7 @@ const MAGIC: &[u8] = b"k8s\0";
 const DEPTH: usize = 40;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ProtobufError {
+pub(crate) enum ProtobufError {
     #[error("the body does not begin with the prefix of Kubernetes protobuf")]
     NotKubernetes,
     #[error("the body ends in the middle of a field")]
@@ -30,7 +30,7 @@ pub enum ProtobufError {
 }
 
 /// Decodes an enveloped object; its `apiVersion` and `kind` are those of the envelope.
-pub fn decode(bytes: &[u8]) -> Result<Value, ProtobufError> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<Value, ProtobufError> {
     let unknown = bytes.strip_prefix(MAGIC).ok_or(ProtobufError::NotKubernetes)?;
     let (mut api_version, mut kind, mut raw) = (String::new(), String::new(), &[][..]);
     let mut envelope = Wire(unknown);

@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::collections::HashMap;
 
 impl Model {
-    pub fn compile(definitions: &Definitions) -> Self {
+    pub(crate) fn compile(definitions: &Definitions) -> Self {
         let mut compiler = Compiler { definitions, model: Self::default(), named: HashMap::new() };
         for (kind, name) in &definitions.kinds {
             let id = compiler.named(name);

@@ -8,7 +8,8 @@
 mod compile;
 mod defined;
 
-pub use crate::types::{Elements, List, Model, Node, Scalar, Shape, messages, rules};
+pub(crate) use crate::types::messages;
+pub use crate::types::{Elements, List, Model, Node, Scalar, Shape, rules};
 
 use super::kinds::{self, Kind};
 use super::review_kinds::{self, Review};

@@ -13,7 +13,13 @@ const STEPS: usize = 4_000_000;
 
 /// Checks a value; `before` is what stood in its place. What has not changed is not complained of, so that an object that was
 /// stored under an older schema can be edited (as since Kubernetes 1.30, "ratcheting").
-pub fn check(schema: &Schema, value: &Value, before: Option<&Value>, field: &str, problems: &mut Problems) {
+pub(crate) fn check(
+    schema: &Schema,
+    value: &Value,
+    before: Option<&Value>,
+    field: &str,
+    problems: &mut Problems,
+) {
     let mut checking = Checking { problems, steps: STEPS };
     let mut path = field.to_owned();
     checking.check(schema, value, before, &mut path);

@@ -8,7 +8,7 @@ use serde_json::Value;
 ///
 /// Defaults in the elements of a long list may add up to more than any object may hold. It is no longer filled then,
 /// and is too large to be stored.
-pub fn fill(schema: &Schema, value: &mut Value) {
+pub(crate) fn fill(schema: &Schema, value: &mut Value) {
     fill_within(schema, value, &mut (2 * BODY_BYTES));
 }
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// Whether a value is of a format; true of formats that are not checked.
-pub fn holds(format: &str, value: &Value) -> bool {
+pub(super) fn holds(format: &str, value: &Value) -> bool {
     match value {
         Value::Number(number) => match format {
             "int32" => number.as_i64().is_none_or(|number| i32::try_from(number).is_ok()),

@@ -1,8 +1,8 @@
 //! Structural schemas: the part of OpenAPI v3 that a CustomResourceDefinition may use, read once and checked
 //! (kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions#specifying-a-structural-schema).
 
-pub mod check;
-pub mod fill;
+pub(crate) mod check;
+pub(crate) mod fill;
 mod format;
 mod pattern;
 
@@ -83,25 +83,25 @@ pub struct Schema {
     pub required: Vec<String>,
     pub nullable: bool,
     /// Whether fields that are not named stay.
-    pub preserves: bool,
+    pub(crate) preserves: bool,
     /// Whether it is an object with a kind and metadata.
-    pub embedded: bool,
-    pub int_or_string: bool,
+    pub(crate) embedded: bool,
+    pub(crate) int_or_string: bool,
     pub default: Option<Preset>,
     pub list: ListType,
-    pub is_atomic_map: bool,
+    pub(crate) is_atomic_map: bool,
     pub options: Vec<Value>,
     pub pattern: Option<Arc<Pattern>>,
     pub format: String,
     pub least: Option<Bound>,
     pub most: Option<Bound>,
-    pub multiple_of: Option<f64>,
+    pub(crate) multiple_of: Option<f64>,
     pub lengths: Range,
     pub counts: Range,
     pub sizes: Range,
-    pub all_of: Vec<Schema>,
-    pub any_of: Vec<Schema>,
-    pub one_of: Vec<Schema>,
+    pub(crate) all_of: Vec<Schema>,
+    pub(crate) any_of: Vec<Schema>,
+    pub(crate) one_of: Vec<Schema>,
     pub not: Option<Box<Schema>>,
 }
 
@@ -111,7 +111,7 @@ pub struct Bound {
     /// As it was written.
     pub shown: String,
     pub number: f64,
-    pub is_exclusive: bool,
+    pub(crate) is_exclusive: bool,
 }
 
 /// How many there may be: characters, elements, fields.

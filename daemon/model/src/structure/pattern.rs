@@ -21,7 +21,7 @@ impl Pattern {
 
 /// # Errors
 /// What is wrong with the pattern.
-pub fn compile(text: &str) -> Result<Pattern, String> {
+pub(crate) fn compile(text: &str) -> Result<Pattern, String> {
     if text.len() > PATTERN_BYTES {
         return Err(format!("it is longer than {PATTERN_BYTES} bytes"));
     }

@@ -5,16 +5,16 @@ use crate::value::{items, text};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-pub const ROLE: &[Column] = &[name_column(), column("Created At")];
+pub(crate) const ROLE: &[Column] = &[name_column(), column("Created At")];
 
-pub fn role(object: &Value, _: Timestamp) -> Vec<Value> {
+pub(crate) fn role(object: &Value, _: Timestamp) -> Vec<Value> {
     vec![name(object), text(object, "/metadata/creationTimestamp").into()]
 }
 
-pub const BINDING: &[Column] =
+pub(crate) const BINDING: &[Column] =
     &[name_column(), column("Role"), column("Age"), wide("Users"), wide("Groups"), wide("ServiceAccounts")];
 
-pub fn binding(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn binding(object: &Value, now: Timestamp) -> Vec<Value> {
     let role = format!("{}/{}", text(object, "/roleRef/kind"), text(object, "/roleRef/name"));
     let subjects = |kind: &str| {
         let of_kind = items(object, "/subjects").iter().filter(|subject| text(subject, "/kind") == kind);

@@ -5,15 +5,16 @@ use crate::value::{is_set, items, text};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-pub const WEBHOOKS: &[Column] = &[name_column(), number("Webhooks"), column("Age")];
+pub(crate) const WEBHOOKS: &[Column] = &[name_column(), number("Webhooks"), column("Age")];
 
-pub fn webhooks(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn webhooks(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![name(object), items(object, "/webhooks").len().into(), age(object, now)]
 }
 
-pub const POLICY: &[Column] = &[name_column(), number("Validations"), column("ParamKind"), column("Age")];
+pub(crate) const POLICY: &[Column] =
+    &[name_column(), number("Validations"), column("ParamKind"), column("Age")];
 
-pub fn policy(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn policy(object: &Value, now: Timestamp) -> Vec<Value> {
     let kind = match is_set(object, "/spec/paramKind") {
         true => {
             format!("{}/{}", text(object, "/spec/paramKind/apiVersion"), text(object, "/spec/paramKind/kind"))
@@ -23,9 +24,10 @@ pub fn policy(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![name(object), items(object, "/spec/validations").len().into(), kind.into(), age(object, now)]
 }
 
-pub const BINDING: &[Column] = &[name_column(), column("PolicyName"), column("ParamRef"), column("Age")];
+pub(crate) const BINDING: &[Column] =
+    &[name_column(), column("PolicyName"), column("ParamRef"), column("Age")];
 
-pub fn binding(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn binding(object: &Value, now: Timestamp) -> Vec<Value> {
     let of = |field: &str| text(object, &format!("/spec/paramRef/{field}"));
     let parameters = match (of("namespace"), of("name")) {
         (_, "") if is_set(object, "/spec/paramRef/selector") => selector(object, "/spec/paramRef/selector"),

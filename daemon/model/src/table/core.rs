@@ -5,38 +5,38 @@ use crate::value::{flag, int, is_set, items, pairs, text};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-pub const CONFIG_MAP: &[Column] = &[name_column(), number("Data"), column("Age")];
+pub(crate) const CONFIG_MAP: &[Column] = &[name_column(), number("Data"), column("Age")];
 
-pub fn config_map(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn config_map(object: &Value, now: Timestamp) -> Vec<Value> {
     let count = pairs(object, "/data").count() + pairs(object, "/binaryData").count();
     vec![name(object), count.into(), age(object, now)]
 }
 
-pub const SECRET: &[Column] = &[name_column(), column("Type"), number("Data"), column("Age")];
+pub(crate) const SECRET: &[Column] = &[name_column(), column("Type"), number("Data"), column("Age")];
 
-pub fn secret(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn secret(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![name(object), text(object, "/type").into(), pairs(object, "/data").count().into(), age(object, now)]
 }
 
-pub const SERVICE_ACCOUNT: &[Column] = &[name_column(), number("Secrets"), column("Age")];
+pub(crate) const SERVICE_ACCOUNT: &[Column] = &[name_column(), number("Secrets"), column("Age")];
 
-pub fn service_account(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn service_account(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![name(object), items(object, "/secrets").len().into(), age(object, now)]
 }
 
-pub const NAMESPACE: &[Column] = &[name_column(), column("Status"), column("Age")];
+pub(crate) const NAMESPACE: &[Column] = &[name_column(), column("Status"), column("Age")];
 
-pub fn namespace(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn namespace(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![name(object), text(object, "/status/phase").into(), age(object, now)]
 }
 
-pub const LEASE: &[Column] = &[name_column(), column("Holder"), column("Age")];
+pub(crate) const LEASE: &[Column] = &[name_column(), column("Holder"), column("Age")];
 
-pub fn lease(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn lease(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![name(object), text(object, "/spec/holderIdentity").into(), age(object, now)]
 }
 
-pub const NODE: &[Column] = &[
+pub(crate) const NODE: &[Column] = &[
     name_column(),
     column("Status"),
     column("Roles"),
@@ -49,7 +49,7 @@ pub const NODE: &[Column] = &[
     wide("Container-Runtime"),
 ];
 
-pub fn node(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn node(object: &Value, now: Timestamp) -> Vec<Value> {
     let ready = items(object, "/status/conditions").iter().find(|c| text(c, "/type") == "Ready");
     let mut status = match ready.map(|condition| text(condition, "/status")) {
         Some("True") => "Ready",
@@ -85,7 +85,7 @@ pub fn node(object: &Value, now: Timestamp) -> Vec<Value> {
     ]
 }
 
-pub const EVENT: &[Column] = &[
+pub(crate) const EVENT: &[Column] = &[
     column("Last Seen"),
     column("Type"),
     column("Reason"),
@@ -98,7 +98,7 @@ pub const EVENT: &[Column] = &[
     Column { name: "Name", kind: "string", format: "name", shown: super::Shown::Wide },
 ];
 
-pub fn event(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn event(object: &Value, now: Timestamp) -> Vec<Value> {
     let first = if is_set(object, "/firstTimestamp") { "/firstTimestamp" } else { "/eventTime" };
     let last = if is_set(object, "/series/lastObservedTime") {
         "/series/lastObservedTime"
@@ -136,7 +136,7 @@ pub fn event(object: &Value, now: Timestamp) -> Vec<Value> {
     ]
 }
 
-pub const SERVICE: &[Column] = &[
+pub(crate) const SERVICE: &[Column] = &[
     name_column(),
     column("Type"),
     column("Cluster-IP"),
@@ -146,7 +146,7 @@ pub const SERVICE: &[Column] = &[
     wide("Selector"),
 ];
 
-pub fn service(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn service(object: &Value, now: Timestamp) -> Vec<Value> {
     let kind = text(object, "/spec/type");
     let balanced: Vec<&str> = items(object, "/status/loadBalancer/ingress")
         .iter()

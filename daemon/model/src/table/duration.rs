@@ -10,7 +10,7 @@ const DAY: i64 = 24 * HOUR;
 const YEAR: i64 = 365 * DAY;
 
 /// Two units at most, and only one once the second says little.
-pub fn human(seconds: i64) -> String {
+pub(crate) fn human(seconds: i64) -> String {
     let two = |big: i64, big_unit: &str, small: i64, small_unit: &str| match small {
         0 => format!("{big}{big_unit}"),
         small => format!("{big}{big_unit}{small}{small_unit}"),
@@ -32,18 +32,18 @@ pub fn human(seconds: i64) -> String {
 }
 
 /// How long ago the time at `pointer` was.
-pub fn since(object: &Value, pointer: &str, now: Timestamp) -> String {
+pub(crate) fn since(object: &Value, pointer: &str, now: Timestamp) -> String {
     since_text(text(object, pointer), now)
 }
 
 /// How long ago a time was.
-pub fn since_text(time: &str, now: Timestamp) -> String {
+pub(crate) fn since_text(time: &str, now: Timestamp) -> String {
     match time.parse::<Timestamp>() {
         Ok(then) => human(now.as_second() - then.as_second()),
         Err(_) => "<unknown>".into(),
     }
 }
 
-pub fn age(object: &Value, now: Timestamp) -> Value {
+pub(crate) fn age(object: &Value, now: Timestamp) -> Value {
     since(object, "/metadata/creationTimestamp", now).into()
 }

@@ -5,15 +5,15 @@ use crate::value::{is_set, items, text};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-pub const DEFINITION: &[Column] = &[name_column(), column("Created At")];
+pub(crate) const DEFINITION: &[Column] = &[name_column(), column("Created At")];
 
-pub fn definition(object: &Value, _: Timestamp) -> Vec<Value> {
+pub(crate) fn definition(object: &Value, _: Timestamp) -> Vec<Value> {
     vec![name(object), text(object, "/metadata/creationTimestamp").into()]
 }
 
-pub const SERVICE: &[Column] = &[name_column(), column("Service"), column("Available"), column("Age")];
+pub(crate) const SERVICE: &[Column] = &[name_column(), column("Service"), column("Available"), column("Age")];
 
-pub fn service(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn service(object: &Value, now: Timestamp) -> Vec<Value> {
     let named = match is_set(object, "/spec/service") {
         true => {
             format!("{}/{}", text(object, "/spec/service/namespace"), text(object, "/spec/service/name"))

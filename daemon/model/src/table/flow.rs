@@ -5,7 +5,7 @@ use crate::value::{items, text};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-pub const SCHEMA: &[Column] = &[
+pub(crate) const SCHEMA: &[Column] = &[
     name_column(),
     column("PriorityLevel"),
     column("MatchingPrecedence"),
@@ -14,7 +14,7 @@ pub const SCHEMA: &[Column] = &[
     column("MissingPL"),
 ];
 
-pub fn schema(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn schema(object: &Value, now: Timestamp) -> Vec<Value> {
     let conditions = items(object, "/status/conditions");
     let dangling = conditions.iter().find(|condition| text(condition, "/type") == "Dangling");
     vec![
@@ -27,7 +27,7 @@ pub fn schema(object: &Value, now: Timestamp) -> Vec<Value> {
     ]
 }
 
-pub const LEVEL: &[Column] = &[
+pub(crate) const LEVEL: &[Column] = &[
     name_column(),
     column("Type"),
     column("NominalConcurrencyShares"),
@@ -37,7 +37,7 @@ pub const LEVEL: &[Column] = &[
     column("Age"),
 ];
 
-pub fn level(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn level(object: &Value, now: Timestamp) -> Vec<Value> {
     let queuing = |field: &str| or_nothing(object, &format!("/spec/limited/limitResponse/queuing/{field}"));
     vec![
         name(object),

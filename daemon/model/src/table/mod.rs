@@ -2,17 +2,17 @@
 //!
 //! Columns and values are kubectl's own, so that scripts and eyes find what they know.
 
-pub mod access;
-pub mod admission;
+pub(crate) mod access;
+pub(crate) mod admission;
 pub mod certificates;
-pub mod core;
-pub mod duration;
-pub mod extensions;
-pub mod flow;
-pub mod network;
+pub(crate) mod core;
+pub(crate) mod duration;
+pub(crate) mod extensions;
+pub(crate) mod flow;
+pub(crate) mod network;
 pub mod pod;
-pub mod policy;
-pub mod storage;
+pub(crate) mod policy;
+pub(crate) mod storage;
 pub mod workload;
 
 use duration::{age, since};

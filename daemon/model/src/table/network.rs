@@ -8,10 +8,10 @@ use serde_json::Value;
 /// Addresses that are shown of many.
 const SHOWN: usize = 3;
 
-pub const INGRESS: &[Column] =
+pub(crate) const INGRESS: &[Column] =
     &[name_column(), column("Class"), column("Hosts"), column("Address"), column("Ports"), column("Age")];
 
-pub fn ingress(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn ingress(object: &Value, now: Timestamp) -> Vec<Value> {
     let hosts: Vec<&str> = items(object, "/spec/rules")
         .iter()
         .map(|rule| text(rule, "/host"))
@@ -35,10 +35,10 @@ pub fn ingress(object: &Value, now: Timestamp) -> Vec<Value> {
     ]
 }
 
-pub const INGRESS_CLASS: &[Column] =
+pub(crate) const INGRESS_CLASS: &[Column] =
     &[name_column(), column("Controller"), column("Parameters"), column("Age")];
 
-pub fn ingress_class(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn ingress_class(object: &Value, now: Timestamp) -> Vec<Value> {
     let of = |field: &str| text(object, &format!("/spec/parameters/{field}"));
     let parameters = match (of("apiGroup"), of("kind"), of("name")) {
         (_, "", _) => "<none>".to_owned(),
@@ -48,15 +48,15 @@ pub fn ingress_class(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![name(object), text(object, "/spec/controller").into(), parameters.into(), age(object, now)]
 }
 
-pub const POLICY: &[Column] = &[name_column(), column("Pod-Selector"), column("Age")];
+pub(crate) const POLICY: &[Column] = &[name_column(), column("Pod-Selector"), column("Age")];
 
-pub fn policy(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn policy(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![name(object), selector(object, "/spec/podSelector").into(), age(object, now)]
 }
 
-pub const ENDPOINTS: &[Column] = &[name_column(), column("Endpoints"), column("Age")];
+pub(crate) const ENDPOINTS: &[Column] = &[name_column(), column("Endpoints"), column("Age")];
 
-pub fn endpoints(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn endpoints(object: &Value, now: Timestamp) -> Vec<Value> {
     let mut all = Vec::new();
     for subset in items(object, "/subsets") {
         for address in items(subset, "/addresses") {
@@ -72,10 +72,10 @@ pub fn endpoints(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![name(object), or_none(&few(&all)), age(object, now)]
 }
 
-pub const SLICE: &[Column] =
+pub(crate) const SLICE: &[Column] =
     &[name_column(), column("AddressType"), column("Ports"), column("Endpoints"), column("Age")];
 
-pub fn slice(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn slice(object: &Value, now: Timestamp) -> Vec<Value> {
     let ports: Vec<String> = items(object, "/ports")
         .iter()
         .map(|port| int(port, "/port").map_or_else(|| "*".to_owned(), |port| port.to_string()))

@@ -5,15 +5,16 @@ use crate::value::{flag, int, pairs, text};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-pub const LIMIT_RANGE: &[Column] = &[name_column(), column("Created At")];
+pub(crate) const LIMIT_RANGE: &[Column] = &[name_column(), column("Created At")];
 
-pub fn limit_range(object: &Value, _: Timestamp) -> Vec<Value> {
+pub(crate) fn limit_range(object: &Value, _: Timestamp) -> Vec<Value> {
     vec![name(object), text(object, "/metadata/creationTimestamp").into()]
 }
 
-pub const RESOURCE_QUOTA: &[Column] = &[name_column(), column("Request"), column("Limit"), column("Age")];
+pub(crate) const RESOURCE_QUOTA: &[Column] =
+    &[name_column(), column("Request"), column("Limit"), column("Age")];
 
-pub fn resource_quota(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn resource_quota(object: &Value, now: Timestamp) -> Vec<Value> {
     let (mut requests, mut limits) = (Vec::new(), Vec::new());
     for (resource, hard) in pairs(object, "/status/hard") {
         let used =
@@ -26,7 +27,7 @@ pub fn resource_quota(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![name(object), requests.join(", ").into(), limits.join(", ").into(), age(object, now)]
 }
 
-pub const DISRUPTION_BUDGET: &[Column] = &[
+pub(crate) const DISRUPTION_BUDGET: &[Column] = &[
     name_column(),
     column("Min Available"),
     column("Max Unavailable"),
@@ -34,7 +35,7 @@ pub const DISRUPTION_BUDGET: &[Column] = &[
     column("Age"),
 ];
 
-pub fn disruption_budget(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn disruption_budget(object: &Value, now: Timestamp) -> Vec<Value> {
     let bound = |field: &str| match object.pointer(&format!("/spec/{field}")) {
         Some(Value::String(percent)) => percent.as_str().into(),
         Some(Value::Number(count)) => count.to_string().into(),
@@ -49,10 +50,10 @@ pub fn disruption_budget(object: &Value, now: Timestamp) -> Vec<Value> {
     ]
 }
 
-pub const PRIORITY_CLASS: &[Column] =
+pub(crate) const PRIORITY_CLASS: &[Column] =
     &[name_column(), number("Value"), truth("Global-Default"), column("Age"), column("PreemptionPolicy")];
 
-pub fn priority_class(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn priority_class(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![
         name(object),
         int(object, "/value").unwrap_or(0).into(),

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 
-pub const VOLUME: &[Column] = &[
+pub(crate) const VOLUME: &[Column] = &[
     name_column(),
     column("Capacity"),
     column("Access Modes"),
@@ -21,7 +21,7 @@ pub const VOLUME: &[Column] = &[
     wide("VolumeMode"),
 ];
 
-pub fn volume(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn volume(object: &Value, now: Timestamp) -> Vec<Value> {
     let claim = match text(object, "/spec/claimRef/name") {
         "" => String::new(),
         name => format!("{}/{name}", text(object, "/spec/claimRef/namespace")),
@@ -41,7 +41,7 @@ pub fn volume(object: &Value, now: Timestamp) -> Vec<Value> {
     ]
 }
 
-pub const CLAIM: &[Column] = &[
+pub(crate) const CLAIM: &[Column] = &[
     name_column(),
     column("Status"),
     column("Volume"),
@@ -53,7 +53,7 @@ pub const CLAIM: &[Column] = &[
     wide("VolumeMode"),
 ];
 
-pub fn claim(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn claim(object: &Value, now: Timestamp) -> Vec<Value> {
     // What was asked for is not what there is: that is told once there is a volume.
     let bound = !text(object, "/spec/volumeName").is_empty();
     let (capacity, access) = match bound {
@@ -73,7 +73,7 @@ pub fn claim(object: &Value, now: Timestamp) -> Vec<Value> {
     ]
 }
 
-pub const CLASS: &[Column] = &[
+pub(crate) const CLASS: &[Column] = &[
     name_column(),
     column("Provisioner"),
     column("ReclaimPolicy"),
@@ -82,7 +82,7 @@ pub const CLASS: &[Column] = &[
     column("Age"),
 ];
 
-pub fn class(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn class(object: &Value, now: Timestamp) -> Vec<Value> {
     let annotations = object.pointer("/metadata/annotations");
     let is_default = annotations.and_then(|all| all.get(DEFAULT_CLASS)).is_some_and(|value| value == "true");
     let named = match is_default {
@@ -99,7 +99,7 @@ pub fn class(object: &Value, now: Timestamp) -> Vec<Value> {
     ]
 }
 
-pub const DRIVER: &[Column] = &[
+pub(crate) const DRIVER: &[Column] = &[
     name_column(),
     truth("AttachRequired"),
     truth("PodInfoOnMount"),
@@ -110,7 +110,7 @@ pub const DRIVER: &[Column] = &[
     column("Age"),
 ];
 
-pub fn driver(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn driver(object: &Value, now: Timestamp) -> Vec<Value> {
     let audiences = items(object, "/spec/tokenRequests").iter().map(|request| text(request, "/audience"));
     let modes = items(object, "/spec/volumeLifecycleModes").iter().filter_map(Value::as_str);
     let audiences = match audiences.len() {
@@ -129,16 +129,16 @@ pub fn driver(object: &Value, now: Timestamp) -> Vec<Value> {
     ]
 }
 
-pub const NODE: &[Column] = &[name_column(), number("Drivers"), column("Age")];
+pub(crate) const NODE: &[Column] = &[name_column(), number("Drivers"), column("Age")];
 
-pub fn node(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn node(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![name(object), items(object, "/spec/drivers").len().into(), age(object, now)]
 }
 
-pub const ATTACHMENT: &[Column] =
+pub(crate) const ATTACHMENT: &[Column] =
     &[name_column(), column("Attacher"), column("PV"), column("Node"), truth("Attached"), column("Age")];
 
-pub fn attachment(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn attachment(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![
         name(object),
         text(object, "/spec/attacher").into(),
@@ -149,15 +149,15 @@ pub fn attachment(object: &Value, now: Timestamp) -> Vec<Value> {
     ]
 }
 
-pub const CAPACITY: &[Column] = &[name_column(), column("StorageClassName"), column("Capacity")];
+pub(crate) const CAPACITY: &[Column] = &[name_column(), column("StorageClassName"), column("Capacity")];
 
-pub fn capacity(object: &Value, _: Timestamp) -> Vec<Value> {
+pub(crate) fn capacity(object: &Value, _: Timestamp) -> Vec<Value> {
     vec![name(object), text(object, "/storageClassName").into(), or_unset(text(object, "/capacity"))]
 }
 
-pub const RUNTIME_CLASS: &[Column] = &[name_column(), column("Handler"), column("Age")];
+pub(crate) const RUNTIME_CLASS: &[Column] = &[name_column(), column("Handler"), column("Age")];
 
-pub fn runtime_class(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn runtime_class(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![name(object), text(object, "/handler").into(), age(object, now)]
 }
 

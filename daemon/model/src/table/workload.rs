@@ -32,7 +32,7 @@ pub fn deployment(object: &Value, now: Timestamp) -> Vec<Value> {
     cells
 }
 
-pub const REPLICA_SET: &[Column] = &[
+pub(crate) const REPLICA_SET: &[Column] = &[
     name_column(),
     number("Desired"),
     number("Current"),
@@ -43,7 +43,7 @@ pub const REPLICA_SET: &[Column] = &[
     wide("Selector"),
 ];
 
-pub fn replica_set(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn replica_set(object: &Value, now: Timestamp) -> Vec<Value> {
     let mut cells = vec![
         name(object),
         int(object, "/spec/replicas").unwrap_or(0).into(),
@@ -57,7 +57,7 @@ pub fn replica_set(object: &Value, now: Timestamp) -> Vec<Value> {
 }
 
 /// A ReplicationController's columns are a ReplicaSet's.
-pub fn replication_controller(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn replication_controller(object: &Value, now: Timestamp) -> Vec<Value> {
     let mut cells = replica_set(object, now);
     if let Some(selected) = cells.last_mut() {
         *selected = labels(object, "/spec/selector").into();
@@ -73,7 +73,7 @@ pub fn pod_template(object: &Value, _: Timestamp) -> Vec<Value> {
     vec![name(object), names, images, labels(object, "/template/metadata/labels").into()]
 }
 
-pub const AUTOSCALER: &[Column] = &[
+pub(crate) const AUTOSCALER: &[Column] = &[
     name_column(),
     column("Reference"),
     column("Targets"),
@@ -132,7 +132,7 @@ fn target(metric: &Value, status: &Value) -> String {
     }
 }
 
-pub const STATEFUL_SET: &[Column] =
+pub(crate) const STATEFUL_SET: &[Column] =
     &[name_column(), column("Ready"), column("Age"), wide("Containers"), wide("Images")];
 
 pub fn stateful_set(object: &Value, now: Timestamp) -> Vec<Value> {
@@ -143,7 +143,7 @@ pub fn stateful_set(object: &Value, now: Timestamp) -> Vec<Value> {
     cells
 }
 
-pub const DAEMON_SET: &[Column] = &[
+pub(crate) const DAEMON_SET: &[Column] = &[
     name_column(),
     number("Desired"),
     number("Current"),
@@ -174,10 +174,10 @@ pub fn daemon_set(object: &Value, now: Timestamp) -> Vec<Value> {
     cells
 }
 
-pub const CONTROLLER_REVISION: &[Column] =
+pub(crate) const CONTROLLER_REVISION: &[Column] =
     &[name_column(), column("Controller"), number("Revision"), column("Age")];
 
-pub fn controller_revision(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn controller_revision(object: &Value, now: Timestamp) -> Vec<Value> {
     let owners = items(object, "/metadata/ownerReferences");
     let controller = owners.iter().find(|owner| flag(owner, "/controller")).map(|owner| {
         let group = text(owner, "/apiVersion").split_once('/').map_or("", |(group, _)| group);
@@ -253,7 +253,7 @@ fn finished(object: &Value) -> Option<Timestamp> {
     text(failed, "/lastTransitionTime").parse().ok()
 }
 
-pub const CRON_JOB: &[Column] = &[
+pub(crate) const CRON_JOB: &[Column] = &[
     name_column(),
     column("Schedule"),
     column("Timezone"),

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 
 /// How a field's values stand in JSON, each with the name of its type.
 #[derive(Clone, Copy, Debug)]
-pub enum Form {
+pub(crate) enum Form {
     Single(&'static str),
     List(&'static str),
     Map(&'static str),
@@ -18,17 +18,17 @@ pub enum Form {
 }
 
 #[derive(Debug)]
-pub struct Field {
+pub(crate) struct Field {
     number: u64,
     pub name: &'static str,
     pub form: Form,
     /// Whether an empty value is another thing than none.
-    pub is_pointer: bool,
+    pub(crate) is_pointer: bool,
 }
 
 /// One type.
 #[derive(Debug, Default)]
-pub struct Message {
+pub(crate) struct Message {
     /// By their number.
     fields: Vec<Field>,
     /// Whether its JSON is the value of the last field that it holds.
@@ -36,13 +36,13 @@ pub struct Message {
 }
 
 impl Message {
-    pub fn field(&self, number: u64) -> Option<&Field> {
+    pub(crate) fn field(&self, number: u64) -> Option<&Field> {
         let at = self.fields.binary_search_by_key(&number, |field| field.number).ok()?;
         self.fields.get(at)
     }
 
     /// What is made of the fields that were read.
-    pub fn value(&self, mut read: Map<String, Value>) -> Value {
+    pub(crate) fn value(&self, mut read: Map<String, Value>) -> Value {
         if !self.is_choice {
             return Value::Object(read);
         }
@@ -56,13 +56,13 @@ static MESSAGES: LazyLock<HashMap<&'static str, Message>> =
     LazyLock::new(|| parse(include_str!("messages.txt")));
 
 /// A type by group, version and name, such as `core.v1.PodSpec`.
-pub fn message(name: &str) -> Option<&'static Message> {
+pub(crate) fn message(name: &str) -> Option<&'static Message> {
     MESSAGES.get(name)
 }
 
 /// The type of a body. What every group has (`DeleteOptions`) is in none of them, and a version that has no message of
 /// its own has that of v1.
-pub fn of_body(api_version: &str, kind: &str) -> Option<&'static Message> {
+pub(crate) fn of_body(api_version: &str, kind: &str) -> Option<&'static Message> {
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     let group = match group.split('.').next() {
         None | Some("") => "core",
@@ -74,7 +74,7 @@ pub fn of_body(api_version: &str, kind: &str) -> Option<&'static Message> {
 }
 
 /// A type's field by its name in JSON.
-pub fn field(of: &str, name: &str) -> Option<&'static Field> {
+pub(crate) fn field(of: &str, name: &str) -> Option<&'static Field> {
     message(of)?.fields.iter().find_map(|one| match one.form {
         Form::Inline(of) => field(of, name),
         _ => (one.name == name).then_some(one),

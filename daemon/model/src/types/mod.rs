@@ -1,6 +1,6 @@
 //! The types, reduced to what merging asks for: small enough to be kept for as long as the process runs.
 
-pub mod messages;
+pub(crate) mod messages;
 pub mod rules;
 
 use serde_json::Value;
@@ -46,7 +46,7 @@ pub(crate) struct Field {
     pub is_replaced: bool,
     pub is_granular: bool,
     pub default: Option<Value>,
-    pub omits_empty: bool,
+    pub(crate) omits_empty: bool,
 }
 
 /// What a plain value is.
@@ -139,7 +139,7 @@ impl<'a> Node<'a> {
     }
 
     /// Whether `key` is a field that the type names.
-    pub fn has_field(self, key: &str) -> bool {
+    pub(crate) fn has_field(self, key: &str) -> bool {
         match self.of {
             Type::Struct { fields, .. } => fields.contains_key(key),
             Type::Elsewhere(node) => node.has_field(key),
@@ -181,7 +181,7 @@ impl<'a> Node<'a> {
     }
 
     /// Whether Kubernetes does not tell an empty value of the field from none, and writes neither.
-    pub fn omits_empty(self) -> bool {
+    pub(crate) fn omits_empty(self) -> bool {
         self.field.is_some_and(|field| field.omits_empty) && !matches!(self.of, Type::Any)
     }
 

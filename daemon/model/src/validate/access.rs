@@ -4,7 +4,7 @@ use super::{Problems, metadata};
 use crate::value::{is_set, items, text};
 use serde_json::Value;
 
-pub fn role(object: &Value, problems: &mut Problems) {
+pub(crate) fn role(object: &Value, problems: &mut Problems) {
     rules(object, problems);
     for (i, rule) in items(object, "/rules").iter().enumerate() {
         if !items(rule, "/nonResourceURLs").is_empty() {
@@ -15,7 +15,7 @@ pub fn role(object: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn cluster_role(object: &Value, problems: &mut Problems) {
+pub(crate) fn cluster_role(object: &Value, problems: &mut Problems) {
     rules(object, problems);
     let selectors = items(object, "/aggregationRule/clusterRoleSelectors");
     if is_set(object, "/aggregationRule") && selectors.is_empty() {
@@ -53,11 +53,11 @@ fn rules(object: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn binding(object: &Value, problems: &mut Problems) {
+pub(crate) fn binding(object: &Value, problems: &mut Problems) {
     bound(object, &["Role", "ClusterRole"], problems);
 }
 
-pub fn cluster_binding(object: &Value, problems: &mut Problems) {
+pub(crate) fn cluster_binding(object: &Value, problems: &mut Problems) {
     bound(object, &["ClusterRole"], problems);
     // In a RoleBinding an account that names no namespace is of the binding's own.
     for (i, subject) in items(object, "/subjects").iter().enumerate() {
@@ -93,7 +93,7 @@ fn bound(object: &Value, kinds: &[&str], problems: &mut Problems) {
 }
 
 /// Whoever may bind a role could otherwise be given another one.
-pub fn binding_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn binding_update(new: &Value, old: &Value, problems: &mut Problems) {
     if new.get("roleRef") != old.get("roleRef") {
         let given = new.get("roleRef").unwrap_or(&Value::Null);
         problems.invalid("roleRef", given, "cannot change roleRef");

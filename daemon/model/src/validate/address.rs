@@ -54,7 +54,7 @@ impl FromStr for Cidr {
 
 impl Cidr {
     /// Whether `whole` holds all of its addresses, and more.
-    pub fn is_part_of(self, whole: Self) -> bool {
+    pub(super) fn is_part_of(self, whole: Self) -> bool {
         let differing = (self.address ^ whole.address).checked_shr(whole.bits - whole.prefix);
         self.bits == whole.bits && self.prefix > whole.prefix && differing.unwrap_or(0) == 0
     }

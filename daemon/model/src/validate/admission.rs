@@ -11,7 +11,7 @@ const EVERY: &str = "*";
 /// Conditions of one webhook or policy.
 const CONDITIONS: usize = 64;
 
-pub fn webhooks(object: &Value, problems: &mut Problems) {
+pub(crate) fn webhooks(object: &Value, problems: &mut Problems) {
     let mut seen = BTreeSet::new();
     for (i, hook) in items(object, "/webhooks").iter().enumerate() {
         let at = format!("webhooks[{i}]");
@@ -93,7 +93,7 @@ fn url(at: &str, url: &str, problems: &mut Problems) {
     }
 }
 
-pub fn policy(object: &Value, problems: &mut Problems) {
+pub(crate) fn policy(object: &Value, problems: &mut Problems) {
     let failure = text(object, "/spec/failurePolicy");
     problems.one_of("spec.failurePolicy", failure, &["Fail", "Ignore"]);
     if is_set(object, "/spec/paramKind") {
@@ -143,7 +143,7 @@ fn expression(at: &str, expression: &str, problems: &mut Problems) {
     }
 }
 
-pub fn binding(object: &Value, problems: &mut Problems) {
+pub(crate) fn binding(object: &Value, problems: &mut Problems) {
     match text(object, "/spec/policyName") {
         "" => problems.required("spec.policyName", ""),
         name => problems.form("spec.policyName", name, names::subdomain),

@@ -5,7 +5,7 @@ use crate::value::{int, items, text};
 use serde_json::Value;
 
 /// The types of metrics, and the field that says more of each.
-pub const SOURCES: [(&str, &str); 5] = [
+pub(crate) const SOURCES: [(&str, &str); 5] = [
     ("ContainerResource", "containerResource"),
     ("External", "external"),
     ("Object", "object"),

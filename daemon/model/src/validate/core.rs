@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 /// What one ConfigMap or Secret may hold, in bytes.
 const DATA_BYTES: usize = 1024 * 1024;
 
-pub fn config_map(object: &Value, problems: &mut Problems) {
+pub(crate) fn config_map(object: &Value, problems: &mut Problems) {
     data(object, "binaryData", problems);
     for (key, _) in pairs(object, "/binaryData") {
         if object.pointer("/data").and_then(|data| data.get(key)).is_some() {
@@ -19,7 +19,7 @@ pub fn config_map(object: &Value, problems: &mut Problems) {
     data(object, "data", problems);
 }
 
-pub fn secret(object: &Value, problems: &mut Problems) {
+pub(crate) fn secret(object: &Value, problems: &mut Problems) {
     data(object, "data", problems);
     for (key, value) in pairs(object, "/data") {
         if base64::engine::general_purpose::STANDARD.decode(value).is_err() {
@@ -93,7 +93,7 @@ fn data(object: &Value, list: &str, problems: &mut Problems) {
 }
 
 /// What was declared immutable stays so, and as it is.
-pub fn immutable_data(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn immutable_data(new: &Value, old: &Value, problems: &mut Problems) {
     if flag(old, "/immutable") {
         if !flag(new, "/immutable") {
             problems.forbidden("immutable", "field is immutable when `immutable` is set");
@@ -109,7 +109,7 @@ pub fn immutable_data(new: &Value, old: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn namespace(object: &Value, problems: &mut Problems) {
+pub(crate) fn namespace(object: &Value, problems: &mut Problems) {
     for (name, value) in crate::value::pairs(object, "/metadata/labels") {
         if let Err(why) = gaggle_sched::admission::security::check_label(name, value) {
             problems.invalid(&format!("metadata.labels[{name}]"), &value.into(), why);
@@ -117,7 +117,7 @@ pub fn namespace(object: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn node(object: &Value, problems: &mut Problems) {
+pub(crate) fn node(object: &Value, problems: &mut Problems) {
     let mut seen = BTreeSet::new();
     for (i, taint) in items(object, "/spec/taints").iter().enumerate() {
         let field = format!("spec.taints[{i}]");
@@ -135,7 +135,7 @@ pub fn node(object: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn lease(object: &Value, problems: &mut Problems) {
+pub(crate) fn lease(object: &Value, problems: &mut Problems) {
     problems.positive("spec.leaseDurationSeconds", &object["spec"]["leaseDurationSeconds"]);
     problems.not_negative("spec.leaseTransitions", object.pointer("/spec/leaseTransitions"));
 }

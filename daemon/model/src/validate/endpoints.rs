@@ -10,7 +10,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 const ENDPOINTS: usize = 1000;
 const ADDRESSES: usize = 100;
 
-pub fn endpoints(object: &Value, problems: &mut Problems) {
+pub(crate) fn endpoints(object: &Value, problems: &mut Problems) {
     for (i, subset) in items(object, "/subsets").iter().enumerate() {
         let at = format!("subsets[{i}]");
         let lists = ["addresses", "notReadyAddresses"].map(|name| (name, items(&subset[name], "")));
@@ -37,7 +37,7 @@ pub fn endpoints(object: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn slice(object: &Value, problems: &mut Problems) {
+pub(crate) fn slice(object: &Value, problems: &mut Problems) {
     let kind = text(object, "/addressType");
     match kind {
         "" => problems.required("addressType", ""),
@@ -75,7 +75,7 @@ pub fn slice(object: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn slice_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn slice_update(new: &Value, old: &Value, problems: &mut Problems) {
     problems.same("addressType", new.get("addressType"), old.get("addressType"));
 }
 

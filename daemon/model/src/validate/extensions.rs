@@ -5,7 +5,7 @@ use super::{Problems, names};
 use crate::value::{flag, int, is_set, text};
 use serde_json::Value;
 
-pub fn service(object: &Value, problems: &mut Problems) {
+pub(crate) fn service(object: &Value, problems: &mut Problems) {
     let (name, group, version) =
         (text(object, "/metadata/name"), text(object, "/spec/group"), text(object, "/spec/version"));
     let expected = format!("{version}.{group}");

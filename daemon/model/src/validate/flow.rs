@@ -9,7 +9,7 @@ const EXEMPT: &str = "exempt";
 const LOWEST_PRECEDENCE: i64 = 10_000;
 const MAX_QUEUES: i64 = 10_000_000;
 
-pub fn schema(object: &Value, problems: &mut Problems) {
+pub(crate) fn schema(object: &Value, problems: &mut Problems) {
     let at = "spec.matchingPrecedence";
     let precedence = int(object, "/spec/matchingPrecedence").unwrap_or(0);
     let why = match precedence {
@@ -91,7 +91,7 @@ fn subject(at: &str, subject: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn level(object: &Value, problems: &mut Problems) {
+pub(crate) fn level(object: &Value, problems: &mut Problems) {
     let kind = text(object, "/spec/type");
     if (text(object, "/metadata/name") == EXEMPT) != (kind == "Exempt") {
         let why = "type must be 'Exempt' if and only if name is 'exempt'";

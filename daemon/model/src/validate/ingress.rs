@@ -5,7 +5,7 @@ use crate::value::{is_set, items, text};
 use serde_json::Value;
 use std::net::IpAddr;
 
-pub fn ingress(object: &Value, problems: &mut Problems) {
+pub(crate) fn ingress(object: &Value, problems: &mut Problems) {
     let rules = items(object, "/spec/rules");
     let default = object.pointer("/spec/defaultBackend").filter(|backend| !backend.is_null());
     if rules.is_empty() && default.is_none() {
@@ -85,7 +85,7 @@ fn hosts(name: &str) -> Result<(), String> {
     names::subdomain(name.strip_prefix("*.").unwrap_or(name))
 }
 
-pub fn class(object: &Value, problems: &mut Problems) {
+pub(crate) fn class(object: &Value, problems: &mut Problems) {
     problems.mandatory("spec", &object["spec"], "controller", names::domain_path);
     let (at, parameters) = ("spec.parameters", &object["spec"]["parameters"]);
     if parameters.is_null() {
@@ -101,6 +101,6 @@ pub fn class(object: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn class_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn class_update(new: &Value, old: &Value, problems: &mut Problems) {
     problems.same("spec.controller", new.pointer("/spec/controller"), old.pointer("/spec/controller"));
 }

@@ -10,7 +10,7 @@ const RULES: usize = 20;
 const EXIT_CODES: usize = 255;
 const SUCCEEDED_INDEXES_BYTES: usize = 64 << 10;
 
-pub fn pod_failure_policy(at: &str, spec: &Value, problems: &mut Problems) {
+pub(super) fn pod_failure_policy(at: &str, spec: &Value, problems: &mut Problems) {
     let rules = items(spec, "/podFailurePolicy/rules");
     let field = format!("{at}.podFailurePolicy.rules");
     problems.at_most(&field, rules.len(), RULES);
@@ -80,7 +80,7 @@ fn exit_codes(at: &str, codes: &Value, containers: &BTreeSet<&str>, problems: &m
     }
 }
 
-pub fn success_policy(at: &str, spec: &Value, problems: &mut Problems) {
+pub(crate) fn success_policy(at: &str, spec: &Value, problems: &mut Problems) {
     let field = format!("{at}.successPolicy");
     if text(spec, "/completionMode") != "Indexed" {
         let policy = spec.get("successPolicy").unwrap_or(&Value::Null);

@@ -3,31 +3,32 @@
 //! Types have been checked before (an object that does not decode never comes here). Names and labels follow
 //! kubernetes.io/docs/concepts/overview/working-with-objects/names; messages are the ones kubectl users know.
 
-pub mod access;
+pub(crate) mod access;
 mod address;
-pub mod admission;
+pub(crate) mod admission;
 pub mod autoscaler;
 pub mod certificates;
-pub mod core;
+pub(crate) mod core;
 mod downward;
-pub mod endpoints;
-pub mod extensions;
-pub mod flow;
-pub mod ingress;
+pub(crate) mod endpoints;
+pub(crate) mod extensions;
+pub(crate) mod flow;
+pub(crate) mod ingress;
 mod job_policy;
 pub mod metadata;
-pub mod network_policy;
+pub(crate) mod network_policy;
 pub mod pod;
-pub mod policy;
+pub(crate) mod policy;
 mod quantity;
 pub mod service;
-pub mod storage;
+pub(crate) mod storage;
 pub mod vertical;
 mod volume;
 pub mod workload;
 
 use crate::names;
-pub use crate::names::{label, label_1035, label_value, path_segment, qualified_name, subdomain};
+pub use crate::names::{label, subdomain};
+pub(crate) use crate::names::{label_1035, label_value, path_segment, qualified_name};
 pub use crate::problems::Problems;
 pub use quantity::FORM as QUANTITY_FORM;
 

@@ -5,7 +5,7 @@ use super::{Problems, metadata};
 use crate::value::{items, text};
 use serde_json::Value;
 
-pub fn policy(object: &Value, problems: &mut Problems) {
+pub(crate) fn policy(object: &Value, problems: &mut Problems) {
     metadata::label_selector("spec.podSelector", &object["spec"]["podSelector"], problems);
     for (i, kind) in items(object, "/spec/policyTypes").iter().enumerate() {
         problems.one_of(&format!("spec.policyTypes[{i}]"), text(kind, ""), &["Ingress", "Egress"]);

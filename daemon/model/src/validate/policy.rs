@@ -44,7 +44,7 @@ const SCOPES: [&str; 6] = [
     "Terminating",
 ];
 
-pub fn limit_range(object: &Value, problems: &mut Problems) {
+pub(crate) fn limit_range(object: &Value, problems: &mut Problems) {
     let mut seen = BTreeSet::new();
     for (i, item) in items(object, "/spec/limits").iter().enumerate() {
         let at = format!("spec.limits[{i}]");
@@ -121,7 +121,7 @@ fn in_order(
     }
 }
 
-pub fn resource_quota(object: &Value, problems: &mut Problems) {
+pub(crate) fn resource_quota(object: &Value, problems: &mut Problems) {
     for (name, amount) in object.pointer("/spec/hard").and_then(Value::as_object).into_iter().flatten() {
         let field = format!("spec.hard[{name}]");
         let of_group = ["requests.", "limits.", "count/"].iter().any(|prefix| name.starts_with(prefix));
@@ -188,11 +188,11 @@ fn in_harmony(at: &str, given: &Value, scopes: &BTreeSet<&str>, object: &Value, 
 }
 
 /// What is in use was counted for the scopes.
-pub fn resource_quota_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn resource_quota_update(new: &Value, old: &Value, problems: &mut Problems) {
     problems.same("spec.scopes", new.pointer("/spec/scopes"), old.pointer("/spec/scopes"));
 }
 
-pub fn disruption_budget(object: &Value, problems: &mut Problems) {
+pub(crate) fn disruption_budget(object: &Value, problems: &mut Problems) {
     let spec = object.get("spec").unwrap_or(&Value::Null);
     if is_set(spec, "/minAvailable") && is_set(spec, "/maxUnavailable") {
         problems.invalid("spec", spec, "minAvailable and maxUnavailable cannot be both set");
@@ -210,11 +210,11 @@ pub fn disruption_budget(object: &Value, problems: &mut Problems) {
 }
 
 /// The counts of a budget that are always written.
-pub fn nothing_counted() -> Value {
+pub(crate) fn nothing_counted() -> Value {
     json!({"currentHealthy": 0, "desiredHealthy": 0, "disruptionsAllowed": 0, "expectedPods": 0})
 }
 
-pub fn priority_class(object: &Value, problems: &mut Problems) {
+pub(crate) fn priority_class(object: &Value, problems: &mut Problems) {
     let (name, value) =
         (text(object, "/metadata/name"), object.get("value").and_then(Value::as_i64).unwrap_or(0));
     if name.starts_with(SYSTEM_PREFIX) {
@@ -244,7 +244,7 @@ pub fn priority_class(object: &Value, problems: &mut Problems) {
 }
 
 /// Pods have taken over what the class said.
-pub fn priority_class_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn priority_class_update(new: &Value, old: &Value, problems: &mut Problems) {
     if new.get("value") != old.get("value") {
         problems.forbidden("value", "may not be changed in an update.");
     }

@@ -171,7 +171,7 @@ fn cluster_ips(object: &Value, problems: &mut Problems) {
 }
 
 /// Whoever has an address keeps it, and so does who wants none: others have noted it.
-pub fn service_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn service_update(new: &Value, old: &Value, problems: &mut Problems) {
     let had = text(old, "/spec/clusterIP");
     let needs = [new, old].into_iter().all(|service| needs_cluster_ip(&service["spec"]));
     if needs && !had.is_empty() && text(new, "/spec/clusterIP") != had {

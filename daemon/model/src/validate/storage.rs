@@ -23,7 +23,7 @@ const NO_SOURCE: [&str; 9] = [
     "volumeMode",
 ];
 
-pub fn volume(object: &Value, problems: &mut Problems) {
+pub(crate) fn volume(object: &Value, problems: &mut Problems) {
     access("spec.accessModes", object, problems);
     match object.pointer("/spec/capacity/storage") {
         None => problems.required("spec.capacity", ""),
@@ -61,7 +61,7 @@ fn sources(volume: &Value) -> impl Iterator<Item = (&String, &Value)> {
 }
 
 /// Data stay where they are.
-pub fn volume_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn volume_update(new: &Value, old: &Value, problems: &mut Problems) {
     // What a driver needs to make the volume larger may come later.
     const LATER: &str = "controllerExpandSecretRef";
     let mut kept = new.clone();
@@ -79,7 +79,7 @@ pub fn volume_update(new: &Value, old: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn claim(object: &Value, problems: &mut Problems) {
+pub(crate) fn claim(object: &Value, problems: &mut Problems) {
     access("spec.accessModes", object, problems);
     match object.pointer("/spec/resources/requests/storage") {
         None => problems.required("spec.resources[storage]", ""),
@@ -132,7 +132,7 @@ fn data_source(spec: &Value, problems: &mut Problems) {
 }
 
 /// Of a claim only its size may change; a volume and a class can be named where none was.
-pub fn claim_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn claim_update(new: &Value, old: &Value, problems: &mut Problems) {
     let fixed = |claim: &Value| {
         let mut spec = claim.get("spec").cloned().unwrap_or_default();
         let open = ["volumeName", "storageClassName"].into_iter().filter(|name| old["spec"][name].is_null());
@@ -161,7 +161,7 @@ fn access(field: &str, object: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn class(object: &Value, problems: &mut Problems) {
+pub(crate) fn class(object: &Value, problems: &mut Problems) {
     match text(object, "/provisioner") {
         "" => problems.required("provisioner", ""),
         name => problems.form("provisioner", &name.to_lowercase(), names::qualified_name),
@@ -180,7 +180,7 @@ pub fn class(object: &Value, problems: &mut Problems) {
     problems.one_of("volumeBindingMode", mode, &["Immediate", "WaitForFirstConsumer"]);
 }
 
-pub fn class_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn class_update(new: &Value, old: &Value, problems: &mut Problems) {
     for field in ["provisioner", "parameters", "reclaimPolicy", "volumeBindingMode"] {
         if new.get(field) != old.get(field) {
             problems.forbidden(field, &format!("updates to {field} are forbidden."));
@@ -188,7 +188,7 @@ pub fn class_update(new: &Value, old: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn runtime_class(object: &Value, problems: &mut Problems) {
+pub(crate) fn runtime_class(object: &Value, problems: &mut Problems) {
     match text(object, "/handler") {
         "" => problems.required("handler", ""),
         handler => problems.form("handler", handler, names::label),
@@ -198,11 +198,11 @@ pub fn runtime_class(object: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn runtime_class_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn runtime_class_update(new: &Value, old: &Value, problems: &mut Problems) {
     problems.same("handler", new.get("handler"), old.get("handler"));
 }
 
-pub fn driver(object: &Value, problems: &mut Problems) {
+pub(crate) fn driver(object: &Value, problems: &mut Problems) {
     let policies = ["File", "None", "ReadWriteOnceWithFSType"];
     problems.one_of("spec.fsGroupPolicy", text(object, "/spec/fsGroupPolicy"), &policies);
     for mode in items(object, "/spec/volumeLifecycleModes").iter().filter_map(Value::as_str) {
@@ -221,14 +221,14 @@ pub fn driver(object: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn driver_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn driver_update(new: &Value, old: &Value, problems: &mut Problems) {
     for field in ["attachRequired", "volumeLifecycleModes"] {
         let pointer = format!("/spec/{field}");
         problems.same(&format!("spec.{field}"), new.pointer(&pointer), old.pointer(&pointer));
     }
 }
 
-pub fn node(object: &Value, problems: &mut Problems) {
+pub(crate) fn node(object: &Value, problems: &mut Problems) {
     let mut seen = BTreeSet::new();
     for (i, driver) in items(object, "/spec/drivers").iter().enumerate() {
         let at = format!("spec.drivers[{i}]");
@@ -244,7 +244,7 @@ pub fn node(object: &Value, problems: &mut Problems) {
 }
 
 /// A driver may come and go, and is what it is while it is there.
-pub fn node_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn node_update(new: &Value, old: &Value, problems: &mut Problems) {
     for driver in items(new, "/spec/drivers") {
         let before =
             items(old, "/spec/drivers").iter().find(|before| before.get("name") == driver.get("name"));
@@ -254,7 +254,7 @@ pub fn node_update(new: &Value, old: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn attachment(object: &Value, problems: &mut Problems) {
+pub(crate) fn attachment(object: &Value, problems: &mut Problems) {
     problems.mandatory("spec", &object["spec"], "attacher", names::driver);
     let is_given = |field: &str| is_set(object, &format!("/spec/source/{field}"));
     let why = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
@@ -266,11 +266,11 @@ pub fn attachment(object: &Value, problems: &mut Problems) {
     problems.form("spec.nodeName", text(object, "/spec/nodeName"), names::subdomain);
 }
 
-pub fn attachment_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn attachment_update(new: &Value, old: &Value, problems: &mut Problems) {
     problems.same("spec", new.get("spec"), old.get("spec"));
 }
 
-pub fn capacity(object: &Value, problems: &mut Problems) {
+pub(crate) fn capacity(object: &Value, problems: &mut Problems) {
     let topology = object.get("nodeTopology").unwrap_or(&Value::Null);
     metadata::label_selector("nodeTopology", topology, problems);
     problems.form("storageClassName", text(object, "/storageClassName"), names::subdomain);
@@ -282,7 +282,7 @@ pub fn capacity(object: &Value, problems: &mut Problems) {
 }
 
 /// What a driver was asked does not change, only what it answered.
-pub fn capacity_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn capacity_update(new: &Value, old: &Value, problems: &mut Problems) {
     for field in ["nodeTopology", "storageClassName"] {
         problems.same(field, new.get(field), old.get(field));
     }

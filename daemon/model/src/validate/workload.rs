@@ -37,7 +37,7 @@ pub fn deployment(object: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn replica_set(object: &Value, problems: &mut Problems) {
+pub(crate) fn replica_set(object: &Value, problems: &mut Problems) {
     replicated(object, problems);
     problems.not_negative("spec.minReadySeconds", object.pointer("/spec/minReadySeconds"));
 }
@@ -95,7 +95,7 @@ fn with_claim_volumes(object: &Value, problems: &mut Problems) -> Value {
 }
 
 /// Of a running set only what its pods can follow may change.
-pub fn stateful_set_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn stateful_set_update(new: &Value, old: &Value, problems: &mut Problems) {
     for field in ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"] {
         let pointer = format!("/spec/{field}");
         problems.same(&format!("spec.{field}"), new.pointer(&pointer), old.pointer(&pointer));
@@ -132,7 +132,7 @@ pub fn daemon_set(object: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn replication_controller(object: &Value, problems: &mut Problems) {
+pub(crate) fn replication_controller(object: &Value, problems: &mut Problems) {
     for field in ["replicas", "minReadySeconds"] {
         problems.not_negative(&format!("spec.{field}"), object.pointer(&format!("/spec/{field}")));
     }
@@ -165,7 +165,7 @@ pub fn pod_template(object: &Value, problems: &mut Problems) {
     template("template", object, "/template", problems);
 }
 
-pub fn controller_revision(object: &Value, problems: &mut Problems) {
+pub(crate) fn controller_revision(object: &Value, problems: &mut Problems) {
     problems.not_negative("revision", object.pointer("/revision"));
     if object.get("data").is_none_or(Value::is_null) {
         problems.required("data", "it is the state that the revision keeps");
@@ -173,7 +173,7 @@ pub fn controller_revision(object: &Value, problems: &mut Problems) {
 }
 
 /// A revision is history: only its place in the order may change.
-pub fn controller_revision_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn controller_revision_update(new: &Value, old: &Value, problems: &mut Problems) {
     problems.same("data", new.get("data"), old.get("data"));
 }
 
@@ -254,7 +254,7 @@ fn template(field: &str, object: &Value, pointer: &str, problems: &mut Problems)
     pod::spec(&format!("{field}.spec"), spec, problems);
 }
 
-pub fn immutable_selector(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn immutable_selector(new: &Value, old: &Value, problems: &mut Problems) {
     problems.same("spec.selector", new.pointer("/spec/selector"), old.pointer("/spec/selector"));
 }
 
@@ -343,7 +343,7 @@ fn job_spec(at: &str, object: &Value, pointer: &str, problems: &mut Problems) {
 
 /// A Job's pods are all alike: its template and selector stay. An Indexed one may be widened or narrowed together with
 /// its parallelism ("elastic"); a suspended one may still change where its pods go.
-pub fn job_update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn job_update(new: &Value, old: &Value, problems: &mut Problems) {
     let elastic = text(new, "/spec/completionMode") == "Indexed"
         && new.pointer("/spec/completions") == new.pointer("/spec/parallelism");
     if !elastic {

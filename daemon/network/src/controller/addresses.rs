@@ -19,7 +19,7 @@ const CLASSES: Resource = Resource::fixed("ingressclasses.networking.k8s.io");
 /// Nodes that a status lists. The others answer too.
 const MAX_LISTED: usize = 16;
 
-pub struct AddressController;
+pub(crate) struct AddressController;
 
 fn published(store: &Store) -> impl Iterator<Item = Key> {
     let is_balancer = |object: &Object| object.value()["spec"]["type"] == "LoadBalancer";

@@ -32,7 +32,7 @@ struct Members {
 
 /// It indexes each Service's pods, so a namespace is scanned only when a selector is new.
 #[derive(Default)]
-pub struct EndpointsController(Mutex<BTreeMap<Key, Members>>);
+pub(crate) struct EndpointsController(Mutex<BTreeMap<Key, Members>>);
 
 /// The labels of an unfinished pod. Nothing decoded stays cached.
 fn labels_of(pod: &Object) -> Option<Value> {

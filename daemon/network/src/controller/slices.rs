@@ -11,12 +11,12 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use std::net::Ipv4Addr;
 
 /// Kubernetes' limit for an EndpointSlice, and for an Endpoints object in total.
-pub const MAX_ENDPOINTS: usize = 1000;
+pub(crate) const MAX_ENDPOINTS: usize = 1000;
 
-pub type Groups = Vec<(Vec<EndpointPort>, Vec<Endpoint>)>;
+pub(crate) type Groups = Vec<(Vec<EndpointPort>, Vec<Endpoint>)>;
 
 /// Adds a pod that others can reach; one on Docker's bridge is no endpoint.
-pub fn add_pod(groups: &mut Groups, service: &str, spec: &ServiceSpec, pod: &Pod) {
+pub(crate) fn add_pod(groups: &mut Groups, service: &str, spec: &ServiceSpec, pod: &Pod) {
     let (Some(pod_spec), Some(status)) = (&pod.spec, &pod.status) else { return };
     let on_host = status.pod_ip.as_ref().filter(|_| uses_host_network(pod));
     let Some(address) = pod_address(pod).or_else(|| on_host?.parse().ok()) else { return };
@@ -63,7 +63,7 @@ pub fn add_pod(groups: &mut Groups, service: &str, spec: &ServiceSpec, pod: &Pod
     }
 }
 
-pub fn from_subsets(subsets: &[EndpointSubset]) -> Groups {
+pub(crate) fn from_subsets(subsets: &[EndpointSubset]) -> Groups {
     let group = |subset: &EndpointSubset| {
         let ports = subset.ports.iter().flatten().map(|port| EndpointPort {
             name: Some(port.name.clone().unwrap_or_default()),
@@ -87,7 +87,7 @@ pub fn from_subsets(subsets: &[EndpointSubset]) -> Groups {
     subsets.iter().map(group).collect()
 }
 
-pub fn to_subsets(groups: &Groups) -> Vec<EndpointSubset> {
+pub(crate) fn to_subsets(groups: &Groups) -> Vec<EndpointSubset> {
     let (mut subsets, mut room) = (Vec::new(), MAX_ENDPOINTS);
     for (ports, endpoints) in groups {
         let mut subset = EndpointSubset::default();

@@ -17,7 +17,12 @@ const MAX_ALIASES: usize = 8;
 const OWN_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 
 /// `None` if `bytes` is no query.
-pub async fn answer(zone: &Zone, upstreams: &Upstreams, bytes: &[u8], protocol: Protocol) -> Option<Vec<u8>> {
+pub(super) async fn answer(
+    zone: &Zone,
+    upstreams: &Upstreams,
+    bytes: &[u8],
+    protocol: Protocol,
+) -> Option<Vec<u8>> {
     let request =
         Message::from_vec(bytes).ok().filter(|it| it.metadata.message_type == MessageType::Query)?;
     let mut response = Message::response(request.metadata.id, request.metadata.op_code);

@@ -2,7 +2,7 @@
 
 mod answer;
 mod upstream;
-pub mod zone;
+pub(crate) mod zone;
 
 use crate::ports::ACCEPT_BACKOFF;
 use crate::services::Protocol;
@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use upstream::Upstreams;
 use zone::Zone;
 
-pub const PORT: u16 = 53;
+pub(crate) const PORT: u16 = 53;
 const MAX_DATAGRAM_BYTES: u16 = 4096;
 /// Queries in progress, and open TCP connections; more are dropped.
 const MAX_QUERIES: usize = 1024;
@@ -30,14 +30,14 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 type Zones = watch::Receiver<Arc<Zone>>;
 
 /// Listens on free ports, since port 53 may be the owner's. It stops when dropped.
-pub struct Server {
-    pub udp: SocketAddrV4,
+pub(crate) struct Server {
+    pub(crate) udp: SocketAddrV4,
     pub tcp: SocketAddrV4,
     _tasks: JoinSet<()>,
 }
 
 impl Server {
-    pub async fn start(address: Ipv4Addr, zones: Zones) -> io::Result<Self> {
+    pub(crate) async fn start(address: Ipv4Addr, zones: Zones) -> io::Result<Self> {
         let (socket, listener) =
             (UdpSocket::bind((address, 0)).await?, TcpListener::bind((address, 0)).await?);
         let udp = SocketAddrV4::new(address, socket.local_addr()?.port());

@@ -29,11 +29,11 @@ const FAILURES: [ResponseCode; 3] = [ResponseCode::ServFail, ResponseCode::NotIm
 
 /// The servers that are asked last, each with the time at which it did not answer.
 #[derive(Default)]
-pub struct Upstreams(Mutex<HashMap<IpAddr, Instant>>);
+pub(super) struct Upstreams(Mutex<HashMap<IpAddr, Instant>>);
 
 impl Upstreams {
     /// `None` if no server answers.
-    pub async fn ask(&self, query: &[u8], protocol: Protocol) -> Option<Vec<u8>> {
+    pub(super) async fn ask(&self, query: &[u8], protocol: Protocol) -> Option<Vec<u8>> {
         self.ask_each(Resolver::of_host(), |server| exchange(SocketAddr::new(server, PORT), query, protocol))
             .await
     }

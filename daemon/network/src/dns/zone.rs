@@ -12,20 +12,20 @@ const SCHEMA_VERSION: &str = "1.1.0";
 
 /// Names are in lower case and without the final dot.
 #[derive(Default)]
-pub struct Zone {
+pub(crate) struct Zone {
     records: HashMap<String, HashSet<RData>>,
     nodes: HashMap<String, Ipv4Addr>,
-    pub own_address: Option<Ipv4Addr>,
+    pub(crate) own_address: Option<Ipv4Addr>,
 }
 
-pub enum Lookup {
+pub(crate) enum Lookup {
     /// Empty if the name exists without records.
     Found(Vec<RData>),
     NoSuchName,
     Outside,
 }
 
-pub fn absolute(name: &str) -> Option<Name> {
+pub(crate) fn absolute(name: &str) -> Option<Name> {
     Name::from_ascii(format!("{}.", name.trim_end_matches('.'))).ok()
 }
 
@@ -39,7 +39,7 @@ fn dashed(address: Ipv4Addr) -> String {
 
 impl Zone {
     /// `nodes` has each node's addresses, the best first.
-    pub fn of(services: &[Backed], nodes: &BTreeMap<String, Vec<Ipv4Addr>>, own_node: &str) -> Self {
+    pub(crate) fn of(services: &[Backed], nodes: &BTreeMap<String, Vec<Ipv4Addr>>, own_node: &str) -> Self {
         // A node may have kept the default host name.
         let named = nodes.iter().filter(|(name, _)| name.split('.').next() != Some("localhost"));
         let mut zone = Self {
@@ -52,7 +52,7 @@ impl Zone {
         zone
     }
 
-    pub fn lookup(&self, name: &Name, wanted: RecordType) -> Lookup {
+    pub(crate) fn lookup(&self, name: &Name, wanted: RecordType) -> Lookup {
         let name = name.to_ascii().to_ascii_lowercase();
         let name = name.trim_end_matches('.');
         if let Some(records) = self.records.get(name) {

@@ -12,7 +12,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 const SYSTEM_DIRS: [&str; 2] = ["/usr/sbin", "/sbin"];
 
 /// The standard output. A program that is not installed gives `NotFound`.
-pub async fn run(program: &str, arguments: &str, input: &str) -> io::Result<String> {
+pub(crate) async fn run(program: &str, arguments: &str, input: &str) -> io::Result<String> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut dirs = std::env::split_paths(&path).chain(SYSTEM_DIRS.map(Into::into));
     let found = dirs.find_map(|dir| Some(dir.join(program)).filter(|file| Path::is_file(file)));

@@ -16,10 +16,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 const HEADER_BYTES: usize = 16;
 
 /// The endpoints of UDP frontends.
-pub type Flows = BTreeMap<(Entry, u16), Vec<SocketAddrV4>>;
+pub(crate) type Flows = BTreeMap<(Entry, u16), Vec<SocketAddrV4>>;
 
 /// Deletes the flows to these frontends that none of their endpoints answers. It blocks.
-pub fn delete_stale(changed: &Flows) -> io::Result<()> {
+pub(crate) fn delete_stale(changed: &Flows) -> io::Result<()> {
     let own: BTreeSet<Ipv4Addr> =
         nix::ifaddrs::getifaddrs()?.filter_map(|one| Some(one.address?.as_sockaddr_in()?.ip())).collect();
     let is_stale = |asked: SocketAddrV4, answers: SocketAddrV4| {

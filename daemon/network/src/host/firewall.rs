@@ -15,17 +15,17 @@ fn exceptions() -> [String; 4] {
     ]
 }
 
-pub async fn load(script: &str) -> io::Result<()> {
+pub(crate) async fn load(script: &str) -> io::Result<()> {
     run("nft", "-f -", script).await.map(drop)
 }
 
 /// Whether the kernel would take the script.
-pub async fn check(script: &str) -> io::Result<()> {
+pub(crate) async fn check(script: &str) -> io::Result<()> {
     run("nft", "--check -f -", script).await.map(drop)
 }
 
 /// A firewall's reload may have wiped the table.
-pub async fn is_loaded() -> bool {
+pub(crate) async fn is_loaded() -> bool {
     run("nft", &format!("list chain {TABLE} refuse"), "").await.is_ok_and(|chain| chain.contains("reject"))
 }
 
@@ -40,7 +40,7 @@ async fn list_exceptions() -> io::Result<Vec<(String, bool)>> {
     }
 }
 
-pub async fn add_exceptions() -> io::Result<()> {
+pub(crate) async fn add_exceptions() -> io::Result<()> {
     let mut result = Ok(());
     for (rule, _) in list_exceptions().await?.into_iter().filter(|(_, present)| !present) {
         // Another version of iptables may print the rule differently.
@@ -51,7 +51,7 @@ pub async fn add_exceptions() -> io::Result<()> {
     result
 }
 
-pub async fn remove() -> io::Result<()> {
+pub(crate) async fn remove() -> io::Result<()> {
     let mut result = load(&format!("add table {TABLE}\ndelete table {TABLE}\n")).await;
     for (rule, present) in list_exceptions().await? {
         let deleted = run("iptables", &format!("-w -D {rule}"), "").await;

@@ -14,7 +14,7 @@ const ON: &str = "1";
 const BORROWED: &str = "2";
 
 /// Interface names by index.
-pub type Interfaces = BTreeMap<u32, String>;
+pub(crate) type Interfaces = BTreeMap<u32, String>;
 
 fn is(interface: &str, value: &str) -> bool {
     std::fs::read_to_string(format!("{SETTINGS}/{interface}/forwarding"))
@@ -39,12 +39,12 @@ fn all_interfaces() -> io::Result<Vec<String>> {
 }
 
 /// For one of our own interfaces.
-pub fn enable(interface: &str) -> io::Result<()> {
+pub(crate) fn enable(interface: &str) -> io::Result<()> {
     change(interface, OFF, ON)
 }
 
 /// The desktop's interfaces that are borrowed, or have an address and do not forward.
-pub fn to_borrow() -> io::Result<Interfaces> {
+pub(crate) fn to_borrow() -> io::Result<Interfaces> {
     let addressed = nix::ifaddrs::getifaddrs()?.filter(|found| {
         found
             .address
@@ -62,12 +62,12 @@ pub fn to_borrow() -> io::Result<Interfaces> {
 }
 
 /// Turns forwarding on for our interfaces and for `borrowed`, which the loaded table must restrict.
-pub fn enable_all(borrowed: &Interfaces) -> io::Result<()> {
+pub(crate) fn enable_all(borrowed: &Interfaces) -> io::Result<()> {
     all_interfaces()?.iter().filter(|name| is_ours(name)).try_for_each(|name| enable(name))?;
     borrowed.values().try_for_each(|name| change(name, OFF, BORROWED))
 }
 
-pub fn restore() -> io::Result<()> {
+pub(crate) fn restore() -> io::Result<()> {
     let borrowed = to_borrow()?;
     borrowed.values().try_for_each(|name| change(name, BORROWED, OFF))
 }

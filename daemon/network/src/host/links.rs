@@ -33,21 +33,21 @@ fn veth_name(address: Ipv4Addr) -> String {
     format!("gg-{:08x}", address.to_bits())
 }
 
-pub fn is_ours(interface: &str) -> bool {
+pub(crate) fn is_ours(interface: &str) -> bool {
     let is_veth = |hex: &str| hex.len() == 8 && u32::from_str_radix(hex, 16).is_ok();
     interface == TUNNEL || interface.strip_prefix("gg-").is_some_and(is_veth)
 }
 
-pub fn index_of(name: &str) -> io::Result<u32> {
+pub(crate) fn index_of(name: &str) -> io::Result<u32> {
     Ok(nix::net::if_::if_nametoindex(name)?)
 }
 
-pub fn is_attached(address: Ipv4Addr) -> bool {
+pub(crate) fn is_attached(address: Ipv4Addr) -> bool {
     index_of(&veth_name(address)).is_ok()
 }
 
 /// Opens the tunnel device, creating it if needed. It fails with `ResourceBusy` while another daemon has it.
-pub fn open_tunnel() -> io::Result<AsyncDevice> {
+pub(crate) fn open_tunnel() -> io::Result<AsyncDevice> {
     let device = DeviceBuilder::new().name(TUNNEL).mtu(1500).offload(true).build_async()?;
     // tun-rs also enables UDP segmentation, whose frames a peer with a kernel before 6.2 refuses.
     let offloads = libc::c_ulong::from(libc::TUN_F_CSUM | libc::TUN_F_TSO4);
@@ -86,9 +86,9 @@ fn gateway_route(gateway: Ipv4Addr, index: u32) -> RouteMessage {
 
 /// The kernel's IPv4 routes.
 #[derive(Default)]
-pub struct Routes {
+pub(crate) struct Routes {
     /// The desktop's own networks.
-    pub foreign: Vec<Ipv4Net>,
+    pub(crate) foreign: Vec<Ipv4Net>,
     /// The pods whose veth is up and routed.
     pub pods: BTreeSet<Ipv4Addr>,
     tunnelled: BTreeSet<(Table, Ipv4Net)>,
@@ -96,16 +96,16 @@ pub struct Routes {
 }
 
 #[derive(Clone)]
-pub struct Links(pub(super) Handle);
+pub(crate) struct Links(pub(super) Handle);
 
 impl Links {
-    pub fn connect() -> io::Result<Self> {
+    pub(crate) fn connect() -> io::Result<Self> {
         let (connection, handle, _) = rtnetlink::new_connection()?;
         tokio::spawn(connection);
         Ok(Self(handle))
     }
 
-    pub async fn routes(&self) -> io::Result<Routes> {
+    pub(crate) async fn routes(&self) -> io::Result<Routes> {
         let (tunnel, mut routes) = (index_of(TUNNEL)?, Routes::default());
         let mut dump =
             std::pin::pin!(self.0.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute());
@@ -132,7 +132,7 @@ impl Links {
     }
 
     /// Makes `gateway` and its subnet's checked source this node's only addresses in the pod network.
-    pub async fn set_gateway(&self, routes: &mut Routes, gateway: Ipv4Addr) -> io::Result<()> {
+    pub(crate) async fn set_gateway(&self, routes: &mut Routes, gateway: Ipv4Addr) -> io::Result<()> {
         let wanted = BTreeSet::from([gateway, subnet::checked_source(subnet::of(gateway))]);
         let tunnel = index_of(TUNNEL)?;
         if !routes.gateways.contains(&gateway) {
@@ -151,7 +151,7 @@ impl Links {
     }
 
     /// Routes exactly `wanted` into the tunnel.
-    pub async fn set_tunnelled(
+    pub(crate) async fn set_tunnelled(
         &self,
         routes: &mut Routes,
         gateway: Ipv4Addr,
@@ -175,12 +175,12 @@ impl Links {
         found.try_next().await.map_err(failed)?.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    pub async fn set_up(&self, index: u32) -> io::Result<()> {
+    pub(crate) async fn set_up(&self, index: u32) -> io::Result<()> {
         self.0.link().set(LinkUnspec::new_with_index(index).up().build()).execute().await.map_err(failed)
     }
 
     /// Connects a pod. The node's end comes up last, so a pair that is down was interrupted and is made again.
-    pub async fn attach(&self, address: Ipv4Addr, namespace: File) -> io::Result<()> {
+    pub(crate) async fn attach(&self, address: Ipv4Addr, namespace: File) -> io::Result<()> {
         let name = veth_name(address);
         let existing = self.link(&name).await.ok();
         if !existing.as_ref().is_some_and(|link| link.header.flags.contains(LinkFlags::Up)) {
@@ -200,7 +200,7 @@ impl Links {
         self.0.route().add(to_pod).replace().execute().await.map_err(failed)
     }
 
-    pub async fn remove_all(&self) -> io::Result<()> {
+    pub(crate) async fn remove_all(&self) -> io::Result<()> {
         let ours: Vec<u32> = nix::net::if_::if_nameindex()?
             .iter()
             .filter(|interface| is_ours(&interface.name().to_string_lossy()))

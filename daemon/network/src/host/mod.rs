@@ -1,19 +1,19 @@
 //! Changes to the desktop's kernel: interfaces, routes, packet filter and connection tracking.
 
-pub mod command;
-pub mod conntrack;
-pub mod firewall;
-pub mod forwarding;
-pub mod links;
-pub mod monitor;
-pub mod namespace;
-pub mod routing;
+pub(crate) mod command;
+pub(crate) mod conntrack;
+pub(crate) mod firewall;
+pub(crate) mod forwarding;
+pub(crate) mod links;
+pub(crate) mod monitor;
+pub(crate) mod namespace;
+pub(crate) mod routing;
 
 use crate::rules::TUNNEL;
 use std::io;
 
 /// Removes the interfaces, with their routes, and the rules. Tries every step and returns the first failure.
-pub async fn remove(links: &links::Links) -> io::Result<()> {
+pub(crate) async fn remove(links: &links::Links) -> io::Result<()> {
     // First, because the table keeps these interfaces from routing for others.
     let forwarding = forwarding::restore();
     let routing = links.set_rules(None).await;

@@ -10,13 +10,13 @@ const TABLE_DELETED: u16 = ((libc::NFNL_SUBSYS_NFTABLES << 8) | libc::NFT_MSG_DE
 /// Where a netconf message has its interface index, which is -1 for the desktop-wide settings.
 const NETCONF_INDEX: std::ops::Range<usize> = 24..28;
 
-pub struct Monitor {
+pub(crate) struct Monitor {
     nftables: TokioSocket,
     settings: TokioSocket,
 }
 
 impl Monitor {
-    pub fn open() -> io::Result<Self> {
+    pub(crate) fn open() -> io::Result<Self> {
         Ok(Self {
             nftables: subscribe(NETLINK_NETFILTER, libc::NFNLGRP_NFTABLES as u32)?,
             settings: subscribe(NETLINK_ROUTE, libc::RTNLGRP_IPV4_NETCONF)?,
@@ -24,7 +24,7 @@ impl Monitor {
     }
 
     /// Returns when an nftables table was deleted or `ip_forward` has changed, or may have.
-    pub async fn changed(&self) {
+    pub(crate) async fn changed(&self) {
         let is_deletion = |message: &[u8]| message.get(4..6) == Some(&TABLE_DELETED.to_ne_bytes());
         let is_global = |message: &[u8]| message.get(NETCONF_INDEX) == Some(&(-1_i32).to_ne_bytes());
         tokio::select! {

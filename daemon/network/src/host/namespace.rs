@@ -15,7 +15,7 @@ async fn on_own_thread<T: Send + 'static>(
 }
 
 /// An empty namespace that lasts as long as the file.
-pub async fn create() -> io::Result<File> {
+pub(crate) async fn create() -> io::Result<File> {
     on_own_thread(|| {
         unshare(CloneFlags::CLONE_NEWNET)?;
         File::open("/proc/thread-self/ns/net")
@@ -24,7 +24,7 @@ pub async fn create() -> io::Result<File> {
 }
 
 /// Runs `work`, which may block, in the namespace. The sockets that it opens stay there.
-pub async fn enter<T: Send + 'static>(
+pub(crate) async fn enter<T: Send + 'static>(
     namespace: File,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
@@ -39,7 +39,7 @@ pub async fn enter<T: Send + 'static>(
 
 /// The oldest process of a namespace. Unlike an open file, it does not keep the namespace and its veth alive.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Anchor {
+pub(crate) struct Anchor {
     /// Process IDs and inode numbers are reused, but not with the same start time.
     started_ticks: u64,
     pid: u32,
@@ -48,7 +48,7 @@ pub struct Anchor {
 
 impl Anchor {
     /// `None` if the namespace has no process. It blocks for a scan of `/proc`.
-    pub fn of(namespace: &File) -> Option<Self> {
+    pub(crate) fn of(namespace: &File) -> Option<Self> {
         let inode = namespace.metadata().ok()?.ino();
         let pids = std::fs::read_dir("/proc")
             .ok()?
@@ -58,7 +58,7 @@ impl Anchor {
     }
 
     /// `None` once the process has ended or left.
-    pub fn open(self) -> Option<File> {
+    pub(crate) fn open(self) -> Option<File> {
         let namespace = File::open(path(self.pid)).ok()?;
         let is_same =
             namespace.metadata().ok()?.ino() == self.inode && started_ticks(self.pid)? == self.started_ticks;

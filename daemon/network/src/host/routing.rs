@@ -22,7 +22,7 @@ const TO_PODS_PRIORITY: u32 = 90;
 const FROM_PODS_PRIORITY: u32 = 91;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Table {
+pub(crate) enum Table {
     Main = 254,
     Pods = 7474,
 }
@@ -48,7 +48,7 @@ impl Rule {
 
 impl Links {
     /// Makes our rules those for a node with this subnet, or removes them.
-    pub async fn set_rules(&self, subnet: Option<Ipv4Net>) -> io::Result<()> {
+    pub(crate) async fn set_rules(&self, subnet: Option<Ipv4Net>) -> io::Result<()> {
         let mut wanted = Vec::from_iter(subnet.map(Rule::From));
         if subnet.is_some() {
             wanted.extend(POOLS.map(|range| Rule::To { range, min_prefix: PREFIX }));
@@ -93,7 +93,7 @@ impl Links {
 
     /// Whether the kernel would route a packet to this subnet as we have asked. Neither a pod nor the node has its
     /// first address.
-    pub async fn is_routed(&self, subnet: Ipv4Net) -> io::Result<bool> {
+    pub(crate) async fn is_routed(&self, subnet: Ipv4Net) -> io::Result<bool> {
         let tunnel = RouteAttribute::Oif(index_of(TUNNEL)?);
         let query = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(subnet.network(), 32).build();
         let mut found = std::pin::pin!(self.0.route().get(query).execute());

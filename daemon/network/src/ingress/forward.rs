@@ -38,14 +38,14 @@ const CLIENT_CLAIMS: [&str; 11] = [
 ];
 
 #[derive(Clone)]
-pub struct Forwarder {
+pub(crate) struct Forwarder {
     routes: watch::Receiver<Arc<Routes>>,
     port: u16,
     client: Client<HttpConnector, Body>,
 }
 
 impl Forwarder {
-    pub fn new(routes: watch::Receiver<Arc<Routes>>, port: u16) -> Self {
+    pub(super) fn new(routes: watch::Receiver<Arc<Routes>>, port: u16) -> Self {
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
         connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
@@ -56,7 +56,11 @@ impl Forwarder {
         Self { routes, port, client }
     }
 
-    pub async fn forward(self, mut request: Request<Body>, from: SocketAddr) -> Result<Response, Infallible> {
+    pub(super) async fn forward(
+        self,
+        mut request: Request<Body>,
+        from: SocketAddr,
+    ) -> Result<Response, Infallible> {
         let Some(target) = resolved(request.uri()) else {
             return Ok(
                 (StatusCode::BAD_REQUEST, "the path is invalid, or has an ambiguous `..`\n").into_response()

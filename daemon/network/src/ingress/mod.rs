@@ -2,7 +2,7 @@
 
 mod forward;
 mod path;
-pub mod routes;
+pub(crate) mod routes;
 
 use crate::ports::{ACCEPT_BACKOFF, Listening};
 use axum::body::Body;
@@ -40,14 +40,14 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(60);
 const PROBE_EVERY: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
-pub struct Proxy {
+pub(crate) struct Proxy {
     routes: watch::Sender<Arc<Routes>>,
     listening: BTreeMap<u16, Listening>,
 }
 
 impl Proxy {
     /// Serves `routes`. Returns the Ingresses whose port is taken, with the reason.
-    pub async fn serve(&mut self, routes: Arc<Routes>) -> Vec<(Key, String)> {
+    pub(crate) async fn serve(&mut self, routes: Arc<Routes>) -> Vec<(Key, String)> {
         self.routes.send_replace(routes.clone());
         let mut refused = Vec::new();
         for (port, users) in [(HTTP_PORT, &routes.ingresses), (HTTPS_PORT, &routes.with_tls)] {

@@ -3,7 +3,7 @@
 use percent_encoding::percent_decode_str;
 
 /// The form in which paths are compared, as in nginx: decoded, and without repeated slashes.
-pub fn canonical(path: &str) -> String {
+pub(crate) fn canonical(path: &str) -> String {
     let mut chars: Vec<char> = percent_decode_str(path).decode_utf8_lossy().chars().collect();
     chars.dedup_by(|one, other| *one == '/' && *other == '/');
     chars.into_iter().collect()
@@ -12,7 +12,7 @@ pub fn canonical(path: &str) -> String {
 /// The path to forward: without dot segments (RFC 3986, 5.2.4), and otherwise as it was sent.
 ///
 /// `None` if it leaves the root, or has a `..` that only some backends would see, as in `..%2F`, `..\` or `..;`.
-pub fn without_dot_segments(path: &str) -> Option<String> {
+pub(crate) fn without_dot_segments(path: &str) -> Option<String> {
     let mut kept = Vec::new();
     let mut segments = path.strip_prefix('/')?.split('/').peekable();
     while let Some(segment) = segments.next() {

@@ -25,17 +25,17 @@ struct Route {
 
 /// Older Ingresses come first and win a tie.
 #[derive(Debug, Default)]
-pub struct Routes {
+pub(crate) struct Routes {
     routes: Vec<Route>,
     certificates: Vec<(String, Arc<CertifiedKey>)>,
-    pub ingresses: Vec<Key>,
-    pub with_tls: Vec<Key>,
+    pub(crate) ingresses: Vec<Key>,
+    pub(crate) with_tls: Vec<Key>,
     /// What cannot be served, and why.
     pub faults: Vec<(Key, String)>,
 }
 
 /// All Ingresses are served, except those of an IngressClass that names another controller.
-pub fn is_served(store: &Store, ingress: &Ingress) -> bool {
+pub(crate) fn is_served(store: &Store, ingress: &Ingress) -> bool {
     let name = ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_deref());
     let class = name.and_then(|name| store.get_as::<IngressClass>("", name));
     class.is_none_or(|class| class.spec.as_ref().and_then(|it| it.controller.as_deref()) == Some(CONTROLLER))
@@ -59,7 +59,7 @@ fn certificate(store: &Store, namespace: &str, name: &str) -> Option<Arc<Certifi
 }
 
 impl Routes {
-    pub fn of(store: &Store, services: &[Backed], nodes: &Locality) -> Self {
+    pub(crate) fn of(store: &Store, services: &[Backed], nodes: &Locality) -> Self {
         let mut all = Self::default();
         // Paths share the endpoints of a Service's port.
         let mut resolved = BTreeMap::new();
@@ -127,7 +127,7 @@ impl Routes {
     }
 
     /// The endpoints of the best rule: by host, then the longest path, then `Exact` before `Prefix`.
-    pub fn endpoints(&self, host: &str, path: &str) -> Option<&[SocketAddrV4]> {
+    pub(crate) fn endpoints(&self, host: &str, path: &str) -> Option<&[SocketAddrV4]> {
         let path = &canonical(path);
         let ranked = self.routes.iter().rev().filter_map(|route| {
             let length = match route.path.as_deref() {
@@ -146,7 +146,7 @@ impl Routes {
         ranked.max_by_key(|(rank, _)| *rank).map(|(_, route)| &*route.endpoints)
     }
 
-    pub fn certificate(&self, host: &str) -> Option<Arc<CertifiedKey>> {
+    pub(crate) fn certificate(&self, host: &str) -> Option<Arc<CertifiedKey>> {
         let ranked =
             self.certificates.iter().rev().filter_map(|(rule, key)| Some((host_rank(rule, host)?, key)));
         ranked.max_by_key(|(rank, _)| *rank).map(|(_, key)| key.clone())

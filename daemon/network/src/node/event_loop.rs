@@ -34,7 +34,7 @@ const RETRY_OUTAGE_AFTER: Duration = Duration::from_secs(2);
 /// Changes within this time are applied together.
 const MIN_PAUSE: Duration = Duration::from_millis(20);
 
-pub struct Node {
+pub(super) struct Node {
     pub config: Config,
     pub links: Links,
     pub pods: Arc<Pods>,
@@ -42,31 +42,31 @@ pub struct Node {
     pub tunnel: Option<Tunnel>,
     pub claim: Option<Claim>,
     pub routes: Routes,
-    pub borrowed: forwarding::Interfaces,
+    pub(crate) borrowed: forwarding::Interfaces,
     /// Whether this pass reads the desktop's state again. It stays set until that has worked.
-    pub is_check_due: bool,
-    pub zone: watch::Sender<Arc<Zone>>,
+    pub(crate) is_check_due: bool,
+    pub(crate) zone: watch::Sender<Arc<Zone>>,
     pub dns: Option<dns::Server>,
     pub ports: ports::Ports,
-    pub proxy: ingress::Proxy,
+    pub(crate) proxy: ingress::Proxy,
     /// What the kernel has, if the last load has worked.
     pub loaded: Option<Ruleset>,
     /// Whether the kernel has a table of this run. One outlives a failed update.
-    pub has_table: bool,
-    pub flows: conntrack::Flows,
-    pub with_host_ports: BTreeSet<Key>,
+    pub(crate) has_table: bool,
+    pub(crate) flows: conntrack::Flows,
+    pub(crate) with_host_ports: BTreeSet<Key>,
     pub reported: BTreeSet<Fault>,
     repair_failure: Option<String>,
     /// How the desktop's own routing gets in the way.
-    pub routing_problem: Option<String>,
+    pub(crate) routing_problem: Option<String>,
 }
 
-pub fn publish<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
+pub(super) fn publish<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
     sender.send_if_modified(|last| std::mem::replace(last, value) != *last);
 }
 
 impl Node {
-    pub fn new(config: Config, links: Links, pods: Arc<Pods>) -> Self {
+    pub(super) fn new(config: Config, links: Links, pods: Arc<Pods>) -> Self {
         Self {
             claim: saved_claim(&config),
             config,
@@ -91,7 +91,7 @@ impl Node {
         }
     }
 
-    pub fn announce(&self) {
+    pub(super) fn announce(&self) {
         // Without a subnet the agent would put pods on Docker's bridge, so it gets the likely one until there is a claim.
         let likely = self.claim.or_else(|| subnet::choose(&self.config.peer, &[], &[], &[], 0));
         let enabled = likely.filter(|_| self.pods.disabled.get().is_none());
@@ -101,14 +101,14 @@ impl Node {
         }
     }
 
-    pub fn set_outage(&self, outage: Option<String>) {
+    pub(crate) fn set_outage(&self, outage: Option<String>) {
         if std::mem::replace(&mut *lock(&self.pods.outage), outage.clone()) != outage {
             self.config.labels.send_modify(|_| {});
         }
     }
 
     /// `unreachable`: the nodes that answer no probes.
-    pub async fn run(
+    pub(super) async fn run(
         mut self,
         mut reloads: mpsc::Receiver<Reload>,
         mut unreachable: watch::Receiver<Silent>,
@@ -189,7 +189,7 @@ impl Node {
         })
     }
 
-    pub fn report(&self, failure: Option<&String>, unreachable: &Silent) {
+    pub(super) fn report(&self, failure: Option<&String>, unreachable: &Silent) {
         let mut problems: Vec<_> = match &*lock(&self.pods.outage) {
             Some(why) => vec![format!(
                 "this node starts no pods, because its pod network is down: {why}. The daemon keeps trying; if this \

@@ -15,7 +15,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
 
 /// The subnets of all Nodes, including those that are off.
-pub fn recorded_subnets(store: &Store) -> Vec<Ipv4Net> {
+pub(crate) fn recorded_subnets(store: &Store) -> Vec<Ipv4Net> {
     store
         .list(&resource_of::<Node>(), None)
         .filter_map(|(_, node)| subnet::parse(node.label(SUBNET_LABEL)?))
@@ -23,7 +23,7 @@ pub fn recorded_subnets(store: &Store) -> Vec<Ipv4Net> {
 }
 
 /// The IPv4 addresses of all Nodes by name, the best first.
-pub fn recorded_addresses(store: &Store) -> BTreeMap<String, Vec<Ipv4Addr>> {
+pub(crate) fn recorded_addresses(store: &Store) -> BTreeMap<String, Vec<Ipv4Addr>> {
     let entry = |node: Arc<Node>| {
         let addresses = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
         let addresses =
@@ -34,7 +34,7 @@ pub fn recorded_addresses(store: &Store) -> BTreeMap<String, Vec<Ipv4Addr>> {
 }
 
 /// Whether a change of a Node affects [`recorded_subnets`] or [`recorded_addresses`].
-pub fn has_moved(before: Option<&Object>, after: Option<&Object>) -> bool {
+pub(crate) fn has_moved(before: Option<&Object>, after: Option<&Object>) -> bool {
     before.zip(after).is_none_or(|(before, after)| {
         before.label(SUBNET_LABEL) != after.label(SUBNET_LABEL)
             || before.value()["status"]["addresses"] != after.value()["status"]["addresses"]
@@ -42,13 +42,13 @@ pub fn has_moved(before: Option<&Object>, after: Option<&Object>) -> bool {
 }
 
 /// A lost file costs nothing but the claim's age: the choice starts from the node's key.
-pub fn saved_claim(config: &Config) -> Option<Claim> {
+pub(crate) fn saved_claim(config: &Config) -> Option<Claim> {
     let saved: Claim = serde_json::from_slice(&std::fs::read(&config.file).ok()?).ok()?;
     (subnet::parse(&saved.subnet.addr().to_string()) == Some(saved.subnet)).then_some(saved)
 }
 
 /// Keeps or replaces the node's subnet, and saves a new one.
-pub async fn claim(config: &Config, current: Option<Claim>, routes: &Routes) -> io::Result<Claim> {
+pub(super) async fn claim(config: &Config, current: Option<Claim>, routes: &Routes) -> io::Result<Claim> {
     let peers = config.peers.borrow().clone();
     let conflict = current.and_then(|own| subnet::conflict(&config.peer, own, &routes.foreign, &peers));
     if let Some(own) = current.filter(|_| conflict.is_none()) {

@@ -9,14 +9,14 @@ use std::io;
 const NFT_REFUSALS: [&str; 3] = ["not supported", "not permitted", "No such file or directory"];
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Lack {
+pub(super) enum Lack {
     /// The node's pods use Docker's bridge.
     Permanent(String),
     /// The node's pods wait.
     Transient(String),
 }
 
-pub async fn check() -> Result<(), Lack> {
+pub(super) async fn check() -> Result<(), Lack> {
     if !nix::unistd::geteuid().is_root() {
         return Err(Lack::Permanent("the daemon is not root; start it with sudo".into()));
     }
@@ -36,7 +36,7 @@ fn classify(error: &io::Error) -> Lack {
 }
 
 /// The reason and remedy, if another attempt to open the tunnel device would fail too.
-pub fn permanent_tunnel_failure(error: &io::Error) -> Option<String> {
+pub(crate) fn permanent_tunnel_failure(error: &io::Error) -> Option<String> {
     match error.raw_os_error()? {
         libc::EBUSY => Some("another daemon on this machine has the pod network".into()),
         libc::ENOENT | libc::ENODEV | libc::EPERM | libc::EACCES | libc::EROFS => {

@@ -25,17 +25,17 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Direction {
+pub(crate) enum Direction {
     Ingress,
     Egress,
 }
 
 /// IPv4 addresses as numbers.
-pub type Addresses = RangeInclusiveSet<u32>;
+pub(crate) type Addresses = RangeInclusiveSet<u32>;
 
 /// Destination ports. No set is empty.
 #[derive(Clone, Debug)]
-pub enum Ports {
+pub(crate) enum Ports {
     Any,
     Numbered(Protocol, RangeInclusiveSet<u16>),
     /// A name means another number on each destination.
@@ -44,16 +44,16 @@ pub enum Ports {
 
 /// Traffic that an isolated pod may exchange.
 #[derive(Clone, Debug)]
-pub struct Allow {
+pub(crate) struct Allow {
     /// Never empty.
     pub peers: Addresses,
     pub ports: Ports,
 }
 
 #[derive(Default)]
-pub struct Isolation {
+pub(crate) struct Isolation {
     /// What each policy allows in one direction.
-    pub policies: Vec<(Direction, Vec<Allow>)>,
+    pub(crate) policies: Vec<(Direction, Vec<Allow>)>,
     /// Indexes into `policies`. A pod without an entry for a direction is not isolated in it.
     pub pods: BTreeMap<(Direction, Ipv4Addr), Vec<usize>>,
     /// The pods of private namespaces. Their policies also apply to the users of their own node.
@@ -62,12 +62,18 @@ pub struct Isolation {
 }
 
 impl Isolation {
-    pub fn isolates(&self, direction: Direction, pod: Ipv4Addr) -> bool {
+    pub(crate) fn isolates(&self, direction: Direction, pod: Ipv4Addr) -> bool {
         self.pods.contains_key(&(direction, pod))
     }
 
     /// What the rules decide for a new connection: the sender's for `Egress`, the receiver's for `Ingress`.
-    pub fn allows(&self, direction: Direction, protocol: Protocol, from: Ipv4Addr, to: SocketAddrV4) -> bool {
+    pub(crate) fn allows(
+        &self,
+        direction: Direction,
+        protocol: Protocol,
+        from: Ipv4Addr,
+        to: SocketAddrV4,
+    ) -> bool {
         let (own, peer) = if direction == Direction::Egress { (from, *to.ip()) } else { (*to.ip(), from) };
         let allows = |allow: &Allow| {
             allow.peers.contains(&peer.to_bits())
@@ -100,7 +106,7 @@ struct Resolver<'a> {
     selected: &'a [&'a LocalPod],
 }
 
-pub fn isolation(store: &Store, local: &[LocalPod]) -> Isolation {
+pub(crate) fn isolation(store: &Store, local: &[LocalPod]) -> Isolation {
     let mut isolation = Isolation::default();
     let mut budget = Budget::default();
     let directory = LazyCell::new(|| directory(store, local));
@@ -159,7 +165,7 @@ pub fn isolation(store: &Store, local: &[LocalPod]) -> Isolation {
 }
 
 /// Whether a change of this namespace's pods can change the rules.
-pub fn concerns(store: &Store, namespace: &str) -> bool {
+pub(crate) fn concerns(store: &Store, namespace: &str) -> bool {
     store.count(&resource_of::<NetworkPolicy>()) > 0 || is_private(store, namespace)
 }
 

@@ -23,7 +23,7 @@ const PROMPT: Duration = Duration::from_secs(1);
 
 /// Why a node's gateway does not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Silence {
+pub(crate) enum Silence {
     /// Its daemon answered promptly all along.
     Dropped,
     /// Its daemon did not, so the packets may only be late.
@@ -31,7 +31,7 @@ pub enum Silence {
 }
 
 /// By node name.
-pub type Silent = BTreeMap<String, Silence>;
+pub(crate) type Silent = BTreeMap<String, Silence>;
 
 /// The names and gateways of the live nodes that have a pod network.
 fn gateways(peers: &[Peer]) -> Vec<(String, Ipv4Addr)> {
@@ -42,7 +42,7 @@ fn gateways(peers: &[Peer]) -> Vec<(String, Ipv4Addr)> {
 /// Publishes the nodes whose gateway does not answer through the tunnel.
 ///
 /// Each round probes those and one other node, since a probe keeps a connection open for a minute.
-pub async fn watch_peers(
+pub(crate) async fn watch_peers(
     own_subnet: watch::Receiver<Option<Ipv4Addr>>,
     peers: watch::Receiver<Vec<Peer>>,
     carrier: Arc<dyn Carrier>,

@@ -60,7 +60,7 @@ async fn connect(from: Ipv4Addr, to: SocketAddr) -> io::Result<()> {
 }
 
 /// By ping or, since some desktops ignore that, by TCP. A refused connection is an answer too.
-pub async fn host_answers(from: Ipv4Addr, to: Ipv4Addr) -> bool {
+pub(crate) async fn host_answers(from: Ipv4Addr, to: Ipv4Addr) -> bool {
     let knock = || async {
         sleep(FALLBACK_AFTER).await;
         match connect(from, (to, FALLBACK_PORT).into()).await {
@@ -75,11 +75,11 @@ pub async fn host_answers(from: Ipv4Addr, to: Ipv4Addr) -> bool {
     }
 }
 
-pub async fn port_accepts(from: Ipv4Addr, to: SocketAddr) -> bool {
+pub(crate) async fn port_accepts(from: Ipv4Addr, to: SocketAddr) -> bool {
     succeeds(|| connect(from, to)).await
 }
 
-pub async fn nameserver_answers(from: Ipv4Addr) -> bool {
+pub(crate) async fn nameserver_answers(from: Ipv4Addr) -> bool {
     succeeds(|| async {
         let name = Name::from_ascii(format!("kubernetes.default.svc.{CLUSTER_DOMAIN}."))
             .map_err(io::Error::other)?;

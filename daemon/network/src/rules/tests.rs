@@ -14,7 +14,7 @@ fn after<'a>(script: &'a str, keywords: &[&str]) -> BTreeSet<&'a str> {
 }
 
 /// A whole table defines every chain and set that it uses, and has no empty list. Either fault would make `nft` refuse it.
-pub fn assert_closed(script: &str) {
+pub(crate) fn assert_closed(script: &str) {
     let used_sets = script.split('@').skip(1).filter_map(|rest| rest.split(' ').next());
     assert!(after(script, &["jump", "goto"]).is_subset(&after(script, &["chain"])), "{script}");
     assert!(BTreeSet::from_iter(used_sets).is_subset(&after(script, &["set"])), "{script}");

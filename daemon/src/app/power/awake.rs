@@ -16,7 +16,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(3);
 const LINGER: Duration = Duration::from_secs(15);
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
-pub struct KeepAwake {
+pub(crate) struct KeepAwake {
     pub node: String,
     pub view: View,
     pub owner: watch::Receiver<OwnerState>,
@@ -39,7 +39,7 @@ fn lock_for(sessions: &[Session]) -> Option<Lock> {
 }
 
 impl KeepAwake {
-    pub async fn run(self) {
+    pub(super) async fn run(self) {
         let mut sessions = Sessions::default();
         let mut held: Option<(Lock, Inhibitor)> = None;
         let mut needed_until = Instant::now();

@@ -33,7 +33,7 @@ pub(super) struct Power {
 }
 
 impl Power {
-    pub fn watch(
+    pub(super) fn watch(
         node: String,
         view: View,
         owner: watch::Receiver<OwnerState>,
@@ -53,7 +53,7 @@ impl Power {
         Self { suspends, tasks }
     }
 
-    pub async fn stop(&mut self) {
+    pub(super) async fn stop(&mut self) {
         self.tasks.shutdown().await;
         while self.suspends.try_recv().is_ok() {}
     }

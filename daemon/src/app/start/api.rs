@@ -29,13 +29,13 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 /// The API's port and certificate, before anything is served.
-pub struct Endpoint {
+pub(crate) struct Endpoint {
     listener: TcpListener,
     pub address: SocketAddr,
     pub certificate: Arc<ServerCertificate>,
 }
 
-pub struct Server {
+pub(crate) struct Server {
     pub port: u16,
     pub certificate: Arc<ServerCertificate>,
     pub leave: mpsc::Receiver<LeaveRequest>,
@@ -46,7 +46,7 @@ pub struct Server {
 }
 
 impl Endpoint {
-    pub fn bind(setup: &Setup<'_>) -> anyhow::Result<Self> {
+    pub(super) fn bind(setup: &Setup<'_>) -> anyhow::Result<Self> {
         let wanted = setup.options.api_listen;
         let listener = std::net::TcpListener::bind(wanted)
             .and_then(|listener| listener.set_nonblocking(true).map(|()| listener))
@@ -60,7 +60,7 @@ impl Endpoint {
     }
 
     /// Starts to serve, and writes the administrator's kubeconfig.
-    pub fn serve(
+    pub(super) fn serve(
         self,
         setup: &Setup<'_>,
         cluster: &Cluster,

@@ -24,7 +24,7 @@ use tokio::sync::{Notify, mpsc, watch};
 /// Events that wait to be stored. More are dropped, since the log has them too.
 const EVENTS_WAITING: usize = 64;
 
-pub struct Cluster {
+pub(crate) struct Cluster {
     pub threads: Threads,
     pub transport: Transport,
     pub data_port: DataPort,
@@ -42,7 +42,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Also returns the receiving end of `events`.
-    pub async fn start(setup: &Setup<'_>) -> anyhow::Result<(Self, mpsc::Receiver<Note>)> {
+    pub(super) async fn start(setup: &Setup<'_>) -> anyhow::Result<(Self, mpsc::Receiver<Note>)> {
         let Setup { options, dir, key, started_ms, report, .. } = *setup;
         let threads = Threads::start()?;
         let notices = Notices::read(&options.data_dir)?;
@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     /// Starts the replication of documents, and returns the API's access to them.
-    pub fn start_documents(&self) -> OfflineDocuments {
+    pub(super) fn start_documents(&self) -> OfflineDocuments {
         let Self { transport, intent, view, consensus, .. } = self;
         let (keeper, exchange) = consensus::exchange(transport.clone(), intent.clone());
         let hurry = Arc::new(Notify::new());
@@ -132,7 +132,12 @@ impl Cluster {
         OfflineDocuments::new(intent.clone(), keeper, view.clone(), quorum, hurry)
     }
 
-    pub fn spawn_tasks(&self, setup: &Setup<'_>, authority_pem: Arc<str>, events: mpsc::Receiver<Note>) {
+    pub(super) fn spawn_tasks(
+        &self,
+        setup: &Setup<'_>,
+        authority_pem: Arc<str>,
+        events: mpsc::Receiver<Note>,
+    ) {
         let Self { transport, membership, intent, view, consensus, .. } = self;
         let Consensus { propose, status, lead, paused, .. } = consensus;
         spawn_forever(

@@ -15,7 +15,7 @@ use gaggle_common::tasks::spawn_forever;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-pub struct Workloads {
+pub(crate) struct Workloads {
     pub network: network::Service,
     pub storage: storage::Service,
     pub agent: Agent,
@@ -27,7 +27,7 @@ pub struct Workloads {
 }
 
 impl Workloads {
-    pub async fn start(
+    pub(super) async fn start(
         setup: &Setup<'_>,
         cluster: &Cluster,
         api: &Endpoint,
@@ -89,7 +89,7 @@ impl Workloads {
         Ok(Self { network, storage, agent, images, pods, availability, routes })
     }
 
-    pub fn spawn_tasks(&self, setup: &Setup<'_>, cluster: &Cluster) {
+    pub(super) fn spawn_tasks(&self, setup: &Setup<'_>, cluster: &Cluster) {
         let Cluster { transport, view, consensus, .. } = cluster;
         let agent = &self.agent;
         spawn_forever("log server", remote::serve_logs(transport.clone(), agent.clone()));

@@ -6,12 +6,12 @@ use gaggle_agent::engine::{ContainerSpec, Docker, Engine, EngineError, Mount, PA
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
-pub async fn check(options: &UpOptions) -> Finding {
+pub(super) async fn check(options: &UpOptions) -> Finding {
     Finding::of("engine", try_engine(options).await)
 }
 
 /// The error names the remedy.
-pub async fn connect(options: &UpOptions) -> Result<Docker, String> {
+pub(crate) async fn connect(options: &UpOptions) -> Result<Docker, String> {
     let host = options.docker_host.as_str();
     Docker::connect(Some(host)).await.map_err(|error| unreachable(host, &error))
 }

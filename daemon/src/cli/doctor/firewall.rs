@@ -11,7 +11,7 @@ use gaggle_network::desktop_firewall;
 const SUBJECT: &str = "firewall";
 
 /// `in_use`: the running daemon's ports. Without them, those of the next `gaggle up` are checked.
-pub async fn check(options: &UpOptions, in_use: Option<Vec<u16>>) -> Vec<Finding> {
+pub(super) async fn check(options: &UpOptions, in_use: Option<Vec<u16>>) -> Vec<Finding> {
     let ports = in_use.unwrap_or_else(|| {
         firewall::tcp_ports(
             options.listen,

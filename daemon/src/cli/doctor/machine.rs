@@ -16,15 +16,15 @@ const MIN_FREE_BYTES: u64 = 256 * MIB;
 const LOW_FREE_BYTES: u64 = 2048 * MIB;
 /// 2025-01-01: a clock before this has lost its battery.
 const EARLIEST_SECONDS: i64 = 1_735_689_600;
-pub const SYNCHRONISE: &str = "sudo timedatectl set-ntp true";
+pub(crate) const SYNCHRONISE: &str = "sudo timedatectl set-ntp true";
 
-pub fn fuse() -> Finding {
+pub(crate) fn fuse() -> Finding {
     let supported = gaggle_storage::mount::check_support();
     let supported = supported.map_err(|remedy| format!("pods cannot mount shared volumes: {remedy}"));
     Finding::of("fuse", supported.map(|()| "pods can mount shared volumes".into()))
 }
 
-pub async fn network() -> Finding {
+pub(super) async fn network() -> Finding {
     let tunnel = |()| match File::options().read(true).write(true).open("/dev/net/tun") {
         Ok(_) => Ok("nftables and TUN devices work".into()),
         Err(error) => Err(format!("cannot open /dev/net/tun ({error}); run `sudo modprobe tun`")),
@@ -34,11 +34,11 @@ pub async fn network() -> Finding {
 }
 
 /// The data directory, or the directory in which it will be created.
-pub fn nearest_existing(dir: &Path) -> &Path {
+pub(crate) fn nearest_existing(dir: &Path) -> &Path {
     dir.ancestors().find(|path| path.exists()).unwrap_or(dir)
 }
 
-pub fn disk(data_dir: &Path) -> Finding {
+pub(super) fn disk(data_dir: &Path) -> Finding {
     let dir = nearest_existing(data_dir);
     let free = || -> std::io::Result<u64> {
         let mut file = tempfile::tempfile_in(dir)?;
@@ -60,7 +60,7 @@ pub fn disk(data_dir: &Path) -> Finding {
     }
 }
 
-pub fn clock() -> Finding {
+pub(super) fn clock() -> Finding {
     let now = Timestamp::now();
     if now.as_second() < EARLIEST_SECONDS {
         return Verdict::Fail.on("clock", format!("it says {now:.0}: run `{SYNCHRONISE}`"));
@@ -73,7 +73,7 @@ pub fn clock() -> Finding {
 }
 
 /// Only meaningful while no daemon runs. The data port is left out, because the daemon takes another if need be.
-pub fn ports(options: &UpOptions) -> Finding {
+pub(crate) fn ports(options: &UpOptions) -> Finding {
     let wanted = [(options.listen, "--listen"), (options.api_listen, "--api-listen")];
     let free = wanted.iter().try_for_each(|(address, option)| {
         TcpListener::bind(address).map(drop).map_err(|error| {

@@ -29,7 +29,7 @@ use std::path::Path;
 /// The exit code is 1 if a check fails; warnings do not count.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
-pub struct DoctorArgs {
+pub(super) struct DoctorArgs {
     /// Also check this node (may be repeated)
     #[arg(long = "peer", value_name = "HOST[:PORT]")]
     peers: Vec<crate::node::options::PeerAddress>,
@@ -67,7 +67,7 @@ impl Finding {
     }
 }
 
-pub async fn run(place: &Place, args: DoctorArgs) -> anyhow::Result<()> {
+pub(super) async fn run(place: &Place, args: DoctorArgs) -> anyhow::Result<()> {
     anyhow::ensure!(
         place.kubeconfig.is_none(),
         Usage("doctor checks this machine: leave --kubeconfig out".into())

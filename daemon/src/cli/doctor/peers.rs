@@ -26,7 +26,7 @@ const NODES_AT_ONCE: usize = 64;
 const MAX_SKEW_MS: i64 = 5_000;
 
 /// `members`: the running daemon's, if there is one.
-pub async fn check(options: &UpOptions, members: Option<Vec<Peer>>) -> Vec<Finding> {
+pub(super) async fn check(options: &UpOptions, members: Option<Vec<Peer>>) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut named = Vec::new();
     for peer in &options.peers {

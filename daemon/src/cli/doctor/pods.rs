@@ -11,7 +11,7 @@ use serde_json::Value;
 const SUBJECT: &str = "pods";
 
 /// `None` if the daemon is older, or has no pod network, which its status reports.
-pub async fn check(place: &Place) -> Option<Finding> {
+pub(super) async fn check(place: &Place) -> Option<Finding> {
     let connection = Connection::open(place).await.ok()?;
     let probes = match connection.write(Method::POST, path_check::PATH, JSON, &Value::Null).await {
         Err(error) if error.is_not_found() => return None,

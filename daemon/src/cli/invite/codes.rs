@@ -15,7 +15,7 @@ use std::time::Duration;
 /// Keeps the chance of guessing a code small.
 const MAX_LIFETIME: Duration = Duration::from_hours(30 * 24);
 
-pub struct Invitations<'a> {
+pub(crate) struct Invitations<'a> {
     pub connection: &'a Connection,
     pub key: ClusterKey,
 }
@@ -36,7 +36,7 @@ impl Invitations<'_> {
     }
 
     /// Also deletes those that have ended.
-    pub async fn create(
+    pub(super) async fn create(
         &self,
         lifetime: Duration,
         uses: u16,
@@ -83,7 +83,7 @@ impl Invitations<'_> {
         new.code(&self.key).context("the cluster's key has changed")
     }
 
-    pub async fn list(&self) -> Result<()> {
+    pub(super) async fn list(&self) -> Result<()> {
         let mut open = self.all().await?;
         open.retain(|invitation| self.is_open(invitation));
         if open.is_empty() {
@@ -99,7 +99,7 @@ impl Invitations<'_> {
         Ok(())
     }
 
-    pub async fn revoke(&self, number: u16) -> Result<()> {
+    pub(super) async fn revoke(&self, number: u16) -> Result<()> {
         if !self.delete(number).await? {
             bail!("there is no invitation {number:04}: `gaggle invite --list` shows them");
         }

@@ -21,7 +21,7 @@ const TOKEN_LETTERS: &[u8] = b"abcdefghjkmnpqrstuvwxyz23456789";
 const TOKEN_LENGTH: usize = 10;
 const CHUNK_BYTES: usize = 64 << 10;
 
-pub struct Downloads {
+pub(crate) struct Downloads {
     listener: TcpListener,
     catalog: Catalog,
 }
@@ -41,7 +41,7 @@ fn is_package(name: &str) -> bool {
 }
 
 impl Downloads {
-    pub fn open(dir: &Path, ip: IpAddr, port: u16) -> anyhow::Result<Self> {
+    pub(super) fn open(dir: &Path, ip: IpAddr, port: u16) -> anyhow::Result<Self> {
         let entries = std::fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
         let entries = entries.with_context(|| format!("--serve {}", dir.display()))?;
         let named =
@@ -56,12 +56,12 @@ impl Downloads {
     }
 
     /// By file name.
-    pub fn urls(&self, host: &str) -> io::Result<BTreeMap<String, String>> {
+    pub(super) fn urls(&self, host: &str) -> io::Result<BTreeMap<String, String>> {
         let base = format!("http://{host}:{}/{}", self.listener.local_addr()?.port(), self.catalog.token);
         Ok(self.catalog.files.keys().map(|name| (name.clone(), format!("{base}/{name}"))).collect())
     }
 
-    pub async fn serve(self) -> anyhow::Result<()> {
+    pub(super) async fn serve(self) -> anyhow::Result<()> {
         self.listener.set_nonblocking(true)?;
         let router = Router::new().route("/{token}/{name}", get(download)).with_state(Arc::new(self.catalog));
         Ok(axum::serve(tokio::net::TcpListener::from_std(self.listener)?, router).await?)

@@ -30,7 +30,7 @@ use std::path::PathBuf;
 /// and has root access to every node that is not confined. Guests are confined by default, and hosts are not.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
-pub struct InviteArgs {
+pub(super) struct InviteArgs {
     /// Make an invitation for guests, and print the commands for each kind of laptop
     #[arg(long, groups = ["made", "code"])]
     guests: bool,
@@ -73,7 +73,7 @@ Examples:
   gaggle invite --users 30 --for 6h               30 kubeconfigs in attendees/, each for a namespace of its own";
 const GUEST_USES: u16 = 100;
 
-pub async fn run(place: &Place, args: InviteArgs) -> anyhow::Result<()> {
+pub(super) async fn run(place: &Place, args: InviteArgs) -> anyhow::Result<()> {
     ensure!(place.kubeconfig.is_none(), Usage("invite describes this node: leave --kubeconfig out".into()));
     let options = saved_options::effective(place)?;
     let connection = Connection::open(place).await?;

@@ -7,7 +7,7 @@ const CONTAINER: &str =
     "docker run -d --name gaggle --privileged --cgroupns=private --restart unless-stopped --stop-timeout 60";
 
 /// `code` is an invitation's. `urls`: where each served file is, by its name.
-pub fn text(peer: &str, code: &str, urls: &BTreeMap<String, String>) -> String {
+pub(super) fn text(peer: &str, code: &str, urls: &BTreeMap<String, String>) -> String {
     let join = format!("--peer {} --invitation {code}", quote(peer));
     let fetch = |ending: &str, then: &str| {
         let files = urls.iter().filter(|(name, _)| name.ends_with(ending));

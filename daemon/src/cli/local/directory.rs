@@ -21,17 +21,17 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 const TELL_AFTER: Duration = Duration::from_secs(3);
 
 #[derive(Clone)]
-pub struct Directory(PathBuf);
+pub(crate) struct Directory(PathBuf);
 
 /// Keeps the node running.
-pub struct Hold {
+pub(crate) struct Hold {
     directory: Directory,
     lock: File,
 }
 
 impl Directory {
     /// Refuses one that has other content, since it may be that of a cluster's node.
-    pub fn create(path: &Path) -> Result<Self> {
+    pub(super) fn create(path: &Path) -> Result<Self> {
         let unusable = || format!("cannot use {} for --local; name another with --data-dir", path.display());
         fs::DirBuilder::new().recursive(true).mode(0o700).create(path).with_context(unusable)?;
         let entries = fs::read_dir(path).with_context(unusable)?;
@@ -52,16 +52,16 @@ impl Directory {
         Ok(directory)
     }
 
-    pub fn path(&self) -> &Path {
+    pub(super) fn path(&self) -> &Path {
         &self.0
     }
 
-    pub fn log(&self) -> PathBuf {
+    pub(super) fn log(&self) -> PathBuf {
         self.0.join(LOG)
     }
 
     /// It replaces the log of the last start.
-    pub fn create_log(&self) -> Result<File> {
+    pub(super) fn create_log(&self) -> Result<File> {
         let log = self.open(LOG)?;
         log.set_len(0)?;
         Ok(log)
@@ -89,28 +89,28 @@ impl Directory {
     }
 
     /// Waits for a node that is stopping.
-    pub fn hold(&self) -> Result<Hold> {
+    pub(super) fn hold(&self) -> Result<Hold> {
         if !self.is_free(COMMANDS, File::try_lock_shared)? {
             eprintln!("waiting for the private node of the last command to stop");
         }
         Ok(Hold { directory: self.clone(), lock: self.lock(COMMANDS, File::lock_shared)? })
     }
 
-    pub fn lock_start(&self) -> Result<File> {
+    pub(super) fn lock_start(&self) -> Result<File> {
         self.lock(START, File::lock)
     }
 
-    pub fn is_node_running(&self) -> Result<bool> {
+    pub(super) fn is_node_running(&self) -> Result<bool> {
         Ok(!self.is_free(NODE, File::try_lock_shared)?)
     }
 
     /// For the node, which keeps the lock until it ends.
-    pub fn lock_node(&self) -> Result<File> {
+    pub(super) fn lock_node(&self) -> Result<File> {
         self.lock(NODE, File::lock)
     }
 
     /// For the node. New commands wait while it keeps the lock.
-    pub fn await_last_command(&self) -> Result<File> {
+    pub(super) fn await_last_command(&self) -> Result<File> {
         self.lock(COMMANDS, File::lock)
     }
 
@@ -121,7 +121,7 @@ impl Directory {
 
 impl Hold {
     /// Waits until the node has stopped, unless another command uses it.
-    pub fn release(self) -> Result<()> {
+    pub(super) fn release(self) -> Result<()> {
         let Self { directory, lock } = self;
         let log = directory.log();
         ensure!(directory.is_node_running()?, "the private node has ended early; see {}", log.display());

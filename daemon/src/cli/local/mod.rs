@@ -4,7 +4,7 @@
 //! command that was killed. Commands that run at the same time share it.
 
 mod directory;
-pub mod node;
+pub(crate) mod node;
 
 use crate::node::options::admin_kubeconfig;
 use anyhow::{Context, Result, anyhow, bail};
@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::process::{self, Stdio};
 
 /// Runs `gaggle map` on the private node, which it starts if need be.
-pub fn run(place: &Place, args: MapArgs) -> Result<()> {
+pub(super) fn run(place: &Place, args: MapArgs) -> Result<()> {
     if place.kubeconfig.is_some() {
         bail!(Usage("--local uses no cluster; leave out either it or --kubeconfig".into()));
     }

@@ -40,7 +40,7 @@ impl Message {
 }
 
 /// Runs until no command holds the directory.
-pub async fn run(path: &Path) -> Result<()> {
+pub(crate) async fn run(path: &Path) -> Result<()> {
     serve(path).await.inspect_err(|error| Message::Failed(format!("{error:#}")).send())
 }
 

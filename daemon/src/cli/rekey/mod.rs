@@ -30,7 +30,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// If it is interrupted, run it again on the same host.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment, after_help = EXAMPLES)]
-pub struct RekeyArgs {
+pub(super) struct RekeyArgs {
     /// Give the key to no guest, as at the end of a workshop
     #[arg(long)]
     hosts_only: bool,
@@ -48,7 +48,7 @@ Examples:
   sudo gaggle evict pc7 && sudo gaggle rekey      a machine has left with its owner
   sudo gaggle rekey --hosts-only                  a workshop is over";
 
-pub async fn run(place: &Place, args: RekeyArgs) -> Result<()> {
+pub(super) async fn run(place: &Place, args: RekeyArgs) -> Result<()> {
     ensure!(
         place.kubeconfig.is_none(),
         Usage("rekey works through this node: leave --kubeconfig out".into())

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 const AUTHORITIES: [(&str, &str); 2] =
     [("kube-root-ca.crt", "ca.crt"), ("extension-apiserver-authentication", "client-ca-file")];
 
-pub async fn renew(connection: &Connection, key: &ClusterKey) -> Result<()> {
+pub(crate) async fn renew(connection: &Connection, key: &ClusterKey) -> Result<()> {
     let authority = Authority::of_api(key)?;
     for (name, entry) in AUTHORITIES {
         for map in

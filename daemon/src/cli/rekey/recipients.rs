@@ -9,13 +9,13 @@ use gaggle_sched::controller::node::SWITCHED_OFF;
 use serde::Deserialize;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Guests {
+pub(crate) enum Guests {
     Included,
     LeftOut,
 }
 
 #[derive(Deserialize)]
-pub struct Status {
+pub(super) struct Status {
     #[serde(flatten)]
     pub report: StatusReport,
     #[serde(default)]
@@ -28,12 +28,12 @@ fn is_on(node: &NodeStatus) -> bool {
 }
 
 impl Status {
-    pub async fn fetch(connection: &Connection) -> Result<Self> {
+    pub(crate) async fn fetch(connection: &Connection) -> Result<Self> {
         Ok(serde_json::from_value(connection.get("/gaggle/v1/status", JSON).await?)?)
     }
 
     /// The recipients, and the text that shows them and the others. `own` is this node's name.
-    pub fn choose(&self, own: &str, guests: Guests) -> Result<(Vec<Recipient>, String)> {
+    pub(crate) fn choose(&self, own: &str, guests: Guests) -> Result<(Vec<Recipient>, String)> {
         let is_guest = |name: &str| self.guests.iter().any(|guest| guest == name);
         ensure!(!is_guest(own), Usage("this node is a guest: run `gaggle rekey` on a host".into()));
         ensure!(
@@ -66,7 +66,7 @@ impl Status {
     }
 
     /// The names of those that are not on.
-    pub fn missing(&self, recipients: &[Recipient]) -> Vec<String> {
+    pub(super) fn missing(&self, recipients: &[Recipient]) -> Vec<String> {
         let is_back = |id: &str| self.report.nodes.iter().any(|node| node.id == id && is_on(node));
         recipients.iter().filter(|node| !is_back(&node.id)).map(|node| node.name.clone()).collect()
     }

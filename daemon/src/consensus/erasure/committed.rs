@@ -16,7 +16,7 @@ pub(in crate::consensus) struct Eraser {
     pub view: View,
     pub intent: Intent,
     /// The local Raft instance.
-    pub instance: watch::Receiver<Option<Group>>,
+    pub(crate) instance: watch::Receiver<Option<Group>>,
     pub replica: Arc<Mutex<ReplicaFile>>,
     /// The data directory.
     pub dir: PathBuf,
@@ -25,7 +25,7 @@ pub(in crate::consensus) struct Eraser {
 impl Eraser {
     /// Makes a pass after a Secret has ended. Also after a start or a change of role, when the files may hold any earlier
     /// state. Returns when the node stops.
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let mut revisions = self.view.subscribe();
         let mut erased = self.view.read(Store::ended_secrets);
         loop {

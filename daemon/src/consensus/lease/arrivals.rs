@@ -41,24 +41,24 @@ impl State {
 pub(super) struct Arrivals(BTreeMap<PeerId, State>);
 
 impl Arrivals {
-    pub fn granted(&mut self, peer: PeerId, merging: bool) {
+    pub(super) fn granted(&mut self, peer: PeerId, merging: bool) {
         self.0.insert(peer, if merging { State::Merging } else { State::Merged });
     }
 
-    pub fn refused(&mut self, peer: PeerId, now_ms: u64) {
+    pub(super) fn refused(&mut self, peer: PeerId, now_ms: u64) {
         if let Some(state @ (State::Merging | State::Merged)) = self.0.get_mut(&peer) {
             *state = State::Unknown { since_ms: now_ms };
         }
     }
 
-    pub fn seen_in_other_group(&mut self, peer: PeerId) {
+    pub(super) fn seen_in_other_group(&mut self, peer: PeerId) {
         if let Some(&State::Unknown { since_ms }) = self.0.get(&peer) {
             self.0.insert(peer, State::Expected { since_ms });
         }
     }
 
     /// Notes which nodes are reachable, and returns whether controllers should wait for one of them.
-    pub fn update(&mut self, reachable: &BTreeSet<PeerId>, now_ms: u64) -> bool {
+    pub(super) fn update(&mut self, reachable: &BTreeSet<PeerId>, now_ms: u64) -> bool {
         self.0.retain(|peer, state| match state {
             _ if reachable.contains(peer) => true,
             State::Merging => {

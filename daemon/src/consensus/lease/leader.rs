@@ -65,7 +65,7 @@ pub(in crate::consensus) struct Leases {
 
 impl Leases {
     /// Opens for the lineage and term in which this node is the active leader.
-    pub fn gate(&self) -> Gate {
+    pub(crate) fn gate(&self) -> Gate {
         let until = self.until.clone();
         Gate::new(move |lineage, term| {
             let until = until.lock().unwrap_or_else(PoisonError::into_inner);
@@ -75,7 +75,7 @@ impl Leases {
         })
     }
 
-    pub fn leading(&self) -> watch::Receiver<Leading> {
+    pub(crate) fn leading(&self) -> watch::Receiver<Leading> {
         self.leading.clone()
     }
 }
@@ -149,7 +149,7 @@ struct Heard {
 
 impl Leader {
     /// `max_voters`: the largest voter set.
-    pub fn new(
+    pub(crate) fn new(
         transport: Transport,
         view: View,
         membership: Membership,
@@ -195,12 +195,12 @@ impl Leader {
     }
 
     /// Whether this node leads and its controllers wait for results; see [`Arrivals`].
-    pub fn paused(&self) -> watch::Receiver<bool> {
+    pub(crate) fn paused(&self) -> watch::Receiver<bool> {
         self.paused.subscribe()
     }
 
     /// Runs until the sender of `instance` is dropped.
-    pub async fn run(mut self, promises: Promises, mut instance: watch::Receiver<Option<Group>>) {
+    pub(crate) async fn run(mut self, promises: Promises, mut instance: watch::Receiver<Option<Group>>) {
         self.promises = Some(promises);
         let mut next_round = NextRound::from_now();
         let mut status = instance.borrow().as_ref().map(Group::status);

@@ -44,7 +44,7 @@ pub(super) struct LeaseAsk {
 }
 
 impl LeaseAsk {
-    pub fn count(&self) -> Count {
+    pub(super) fn count(&self) -> Count {
         Count { there: self.there, of: self.of }
     }
 }

@@ -33,7 +33,7 @@ pub(in crate::consensus) struct HeardLeader {
 
 impl HeardLeader {
     /// Whether it was heard within a lease.
-    pub fn is_recent(&self) -> bool {
+    pub(crate) fn is_recent(&self) -> bool {
         boottime_ms().saturating_sub(self.at_ms) < LEASE_MS
     }
 }
@@ -80,7 +80,7 @@ pub(in crate::consensus) enum Unkept {
 
 impl Promises {
     /// Loads the stored promises.
-    pub fn open(
+    pub(crate) fn open(
         file: PathBuf,
         view: View,
         of: watch::Receiver<Option<Lineage>>,
@@ -122,25 +122,25 @@ impl Promises {
     }
 
     /// The pending merges, which every lease reports.
-    pub fn carry_over(&self) -> &CarryOver {
+    pub(crate) fn carry_over(&self) -> &CarryOver {
         &self.shared.carry_over
     }
 
     /// The leader of this node's group that asked last.
-    pub fn heard(&self) -> watch::Receiver<Option<HeardLeader>> {
+    pub(crate) fn heard(&self) -> watch::Receiver<Option<HeardLeader>> {
         self.shared.heard.subscribe()
     }
 
     /// When ([`boottime_ms`]) an active leader that had this node's last answer last asked; 0 if none has since startup. A
     /// request alone is not enough: in a one-way partition the leader considers this node dead.
-    pub fn led(&self) -> watch::Receiver<u64> {
+    pub(crate) fn led(&self) -> watch::Receiver<u64> {
         self.shared.led.subscribe()
     }
 
     /// Answers a leader, possibly this node. `from` is the peer as identified by the transport.
     ///
     /// It never waits for the store's lock, and for the disk only in the first lease of a lineage.
-    pub async fn lease(&self, from: PeerId, ask: &LeaseAsk) -> Answer {
+    pub(crate) async fn lease(&self, from: PeerId, ask: &LeaseAsk) -> Answer {
         let mine = self.shared.of.borrow().clone();
         if mine.as_ref() == Some(&ask.lineage) {
             if !self.may_lead(from) {
@@ -213,18 +213,18 @@ impl Promises {
     }
 
     /// Sets whether this node refuses to begin a new epoch, because it expects an election.
-    pub fn object(&self, objects: bool) {
+    pub(crate) fn object(&self, objects: bool) {
         self.shared.objects.store(objects, Ordering::Relaxed);
     }
 
     /// As [`Promises::preview`], before any node has promised. An objection would come too late afterwards.
-    pub async fn consent(&self, from: PeerId, ask: &Ask) -> Result<(), NoPromise> {
+    pub(crate) async fn consent(&self, from: PeerId, ask: &Ask) -> Result<(), NoPromise> {
         self.preview(from, ask).await?;
         if self.shared.objects.load(Ordering::Relaxed) { Err(NoPromise::Led) } else { Ok(()) }
     }
 
     /// Whether this node would promise, as far as is known without reading its log.
-    pub async fn preview(&self, from: PeerId, ask: &Ask) -> Result<(), NoPromise> {
+    pub(crate) async fn preview(&self, from: PeerId, ask: &Ask) -> Result<(), NoPromise> {
         let mine = self.shared.of.borrow().clone();
         let position = self.shared.view.read(|store| position_in(&ask.lineage.group, store));
         let mut grants = self.shared.kept.lock().await.grants.clone();
@@ -232,7 +232,7 @@ impl Promises {
     }
 
     /// Gives the promise. This node holds `position` and has stopped its Raft instance.
-    pub async fn promise(&self, from: PeerId, ask: &Ask, position: Position) -> Result<(), Unkept> {
+    pub(crate) async fn promise(&self, from: PeerId, ask: &Ask, position: Position) -> Result<(), Unkept> {
         let _saving = self.shared.saving.lock().await;
         let mine = self.shared.of.borrow().clone();
         let mut kept = self.shared.kept.lock().await;
@@ -245,17 +245,17 @@ impl Promises {
     }
 
     /// Whether this node has promised not to go on with this lineage.
-    pub async fn has_passed(&self, lineage: &Lineage) -> bool {
+    pub(crate) async fn has_passed(&self, lineage: &Lineage) -> bool {
         self.shared.kept.lock().await.grants.has_passed(lineage)
     }
 
     /// The highest epoch of a group that this node has promised anything to; 0 if none.
-    pub async fn reached(&self, group: &str) -> u64 {
+    pub(crate) async fn reached(&self, group: &str) -> u64 {
         self.shared.kept.lock().await.grants.reached(group)
     }
 
     /// Time since the last lease or promise.
-    pub async fn unled_ms(&self) -> u64 {
+    pub(crate) async fn unled_ms(&self) -> u64 {
         boottime_ms().saturating_sub(self.shared.kept.lock().await.given_ms)
     }
 

@@ -34,14 +34,14 @@ struct Parcel {
 pub(super) struct Courier(mpsc::Sender<Parcel>);
 
 impl Courier {
-    pub fn start(rpc: Rpc) -> Self {
+    pub(super) fn start(rpc: Rpc) -> Self {
         let (sender, parcels) = mpsc::channel(WAITING);
         tasks::spawn("write forwarding", run(rpc, parcels));
         Self(sender)
     }
 
     /// Sends an encoded transaction to the leader.
-    pub async fn bring(&self, leader: PeerId, txn: Vec<u8>) -> Answer {
+    pub(super) async fn bring(&self, leader: PeerId, txn: Vec<u8>) -> Answer {
         let (answer, answered) = oneshot::channel();
         if self.0.send(Parcel { leader, txn: txn.into(), answer }).await.is_err() {
             return Answer::NotLeader;

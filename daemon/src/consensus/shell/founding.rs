@@ -53,7 +53,7 @@ pub(super) struct Founding {
 impl Founding {
     /// Abandons the recovery: this node is in another lineage now, and may have dropped the log that it asked with. Starting from
     /// less would lose writes that the promising nodes have seen. The peers' answers are obsolete too.
-    pub fn abandon(&mut self) {
+    pub(super) fn abandon(&mut self) {
         if let Some(campaign) = self.campaign.take() {
             campaign.tally.abort();
         }

@@ -138,8 +138,8 @@ pub(super) struct Shell {
 /// The shell's dependencies.
 pub(super) struct Surroundings {
     pub kind: NodeKind,
-    pub transport: Transport,
-    pub membership: Membership,
+    pub(crate) transport: Transport,
+    pub(crate) membership: Membership,
     pub view: View,
     pub network: Arc<RaftNetwork>,
     pub tell: Tell,
@@ -162,7 +162,7 @@ pub(super) struct Outlets {
 }
 
 impl Shell {
-    pub fn new(
+    pub(super) fn new(
         config: ConsensusConfig,
         surroundings: Surroundings,
         intent: Intent,
@@ -231,7 +231,7 @@ impl Shell {
         }
     }
 
-    pub async fn run(mut self, inlets: Inlets) {
+    pub(super) async fn run(mut self, inlets: Inlets) {
         let Inlets { mut invitations, mut errands, mut recover, mut stop } = inlets;
         let mut members = self.membership.members();
         let (mut leading, mut heard_leader) = (self.leases.leading(), self.promises.heard());

@@ -23,7 +23,7 @@ pub(super) struct Saved {
 
 impl Saved {
     /// `view` is what was read from `path` when this node started.
-    pub fn at_start(path: PathBuf, view: &View, now: Instant) -> Self {
+    pub(super) fn at_start(path: PathBuf, view: &View, now: Instant) -> Self {
         let (lineage, revision) = view.read(|store| (store.lineage().cloned(), store.revision()));
         Self { file: Arc::new(Mutex::new(ReplicaFile::new(path))), at: now, revision, lineage }
     }

@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lock {
+pub(crate) enum Lock {
     /// logind announces a suspend, and waits a few seconds for the release.
     DelaySleep,
     /// logind does not act on idleness. Requests to suspend are not affected.
@@ -16,12 +16,12 @@ pub enum Lock {
 }
 
 /// Holds a lock until it is dropped.
-pub struct Inhibitor {
+pub(crate) struct Inhibitor {
     _holder: Child,
 }
 
 impl Inhibitor {
-    pub async fn take(lock: Lock) -> anyhow::Result<Self> {
+    pub(crate) async fn take(lock: Lock) -> anyhow::Result<Self> {
         const BUSY: &str = "Pods are running";
         match lock {
             Lock::DelaySleep => Self::hold("sleep", "delay", "Freezing pods").await,

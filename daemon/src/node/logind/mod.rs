@@ -4,9 +4,10 @@ mod inhibitor;
 mod sessions;
 mod signals;
 
-pub use inhibitor::{Inhibitor, Lock};
-pub use sessions::{Session, Sessions};
-pub use signals::{Signal, Signals};
+pub(crate) use inhibitor::{Inhibitor, Lock};
+pub(crate) use sessions::{Session, Sessions};
+pub(crate) use signals::Signal;
+pub(crate) use signals::Signals;
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,12 +15,12 @@ use std::time::Duration;
 /// systemd is at its busiest during a shutdown.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
 
-pub fn is_running() -> bool {
+pub(crate) fn is_running() -> bool {
     Path::new("/run/systemd/seats").exists()
 }
 
 /// Whether the machine is powering off or rebooting.
-pub async fn is_shutting_down() -> bool {
+pub(crate) async fn is_shutting_down() -> bool {
     let state =
         tokio::process::Command::new("systemctl").arg("is-system-running").kill_on_drop(true).output();
     let state = tokio::time::timeout(ANSWERS_WITHIN, state).await;

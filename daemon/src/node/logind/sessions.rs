@@ -11,7 +11,7 @@ const WAIT: Duration = Duration::from_secs(2);
 const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Session {
+pub(crate) struct Session {
     /// Not a login screen, a cron job or a user's service manager.
     is_login: bool,
     is_graphical: bool,
@@ -24,7 +24,7 @@ pub struct Session {
 
 impl Session {
     /// Reads the output of `loginctl show-session`.
-    pub fn parse_all(text: &str) -> Vec<Self> {
+    pub(crate) fn parse_all(text: &str) -> Vec<Self> {
         let parse = |block: &str| {
             let value = |name: &str| {
                 block.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).unwrap_or_default()
@@ -43,19 +43,19 @@ impl Session {
 
     /// An ssh session never counts: it is not idle to logind for half an hour after the last key, or ever if it has
     /// no terminal.
-    pub fn is_in_use(&self) -> bool {
+    pub(crate) fn is_in_use(&self) -> bool {
         self.is_login && (self.is_graphical || self.has_seat) && !self.is_idle && !self.is_locked
     }
 
     /// For a desktop or login screen in the foreground: whether it says that it is idle.
-    pub fn screen_is_idle(&self) -> Option<bool> {
+    pub(crate) fn screen_is_idle(&self) -> Option<bool> {
         (self.is_graphical && self.is_active).then_some(self.is_idle)
     }
 }
 
 /// The latest answer of `loginctl`.
 #[derive(Default)]
-pub struct Sessions {
+pub(crate) struct Sessions {
     last: Option<Vec<Session>>,
     has_warned: bool,
     asking: Option<AbortOnDropHandle<io::Result<Vec<Session>>>>,
@@ -63,7 +63,7 @@ pub struct Sessions {
 
 impl Sessions {
     /// While `loginctl` is slow or fails, its last answer holds. `None` before the first.
-    pub async fn look(&mut self) -> Option<&[Session]> {
+    pub(crate) async fn look(&mut self) -> Option<&[Session]> {
         let asking = self.asking.get_or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(ask())));
         if let Ok(answer) = tokio::time::timeout(WAIT, asking).await {
             self.asking = None;

@@ -10,7 +10,7 @@ use tokio::process::{Child, ChildStdout, Command};
 const MATCH: &str = "--match=type='signal',sender='org.freedesktop.login1'";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Signal {
+pub(crate) enum Signal {
     Suspending,
     /// Also after a suspend that failed.
     Resumed,
@@ -29,13 +29,13 @@ impl Signal {
     }
 }
 
-pub struct Signals {
+pub(crate) struct Signals {
     monitor: Child,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
 impl Signals {
-    pub fn listen() -> anyhow::Result<Self> {
+    pub(crate) fn listen() -> anyhow::Result<Self> {
         let mut monitor = Command::new("busctl")
             .args(["--system", "--json=short", "monitor", MATCH])
             .stdin(Stdio::null())
@@ -50,7 +50,7 @@ impl Signals {
     }
 
     /// Cancelling it loses no signal.
-    pub async fn next(&mut self) -> anyhow::Result<Signal> {
+    pub(crate) async fn next(&mut self) -> anyhow::Result<Signal> {
         if let Some(line) = self.lines.next_line().await? {
             return Ok(Signal::parse(&line));
         }

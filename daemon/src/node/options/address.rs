@@ -6,15 +6,15 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::str::FromStr;
 
 /// Where desktops talk to each other.
-pub const DEFAULT_PEER_PORT: u16 = 7474;
+pub(crate) const DEFAULT_PEER_PORT: u16 = 7474;
 
 /// `IP:PORT`, `IP`, `PORT` or `:PORT`, for desktop-to-desktop traffic.
-pub fn parse_listen(text: &str) -> Result<SocketAddr, OptionError> {
+pub(crate) fn parse_listen(text: &str) -> Result<SocketAddr, OptionError> {
     listen_address(text, DEFAULT_PEER_PORT)
 }
 
 /// The same for the Kubernetes API.
-pub fn parse_api_listen(text: &str) -> Result<SocketAddr, OptionError> {
+pub(crate) fn parse_api_listen(text: &str) -> Result<SocketAddr, OptionError> {
     listen_address(text, DEFAULT_API_PORT)
 }
 
@@ -35,9 +35,9 @@ fn listen_address(text: &str, default_port: u16) -> Result<SocketAddr, OptionErr
 
 /// Another desktop, by address or host name; looked up each time it is dialled, because DHCP may move it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PeerAddress {
+pub(crate) struct PeerAddress {
     /// An IP address without brackets, or a host name.
-    pub host: String,
+    pub(crate) host: String,
     pub port: u16,
 }
 

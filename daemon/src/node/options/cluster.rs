@@ -7,13 +7,13 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// The largest voter set that can be asked for.
-pub const MAX_VOTERS: usize = 7;
+pub(crate) const MAX_VOTERS: usize = 7;
 /// Sooner, a switch that restarts would split the cluster.
 const LEAST_AUTONOMY: Duration = Duration::from_secs(30);
 
 /// The largest voter set: odd, since an even one survives no more deaths than the odd one below it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Voters(pub usize);
+pub(crate) struct Voters(pub usize);
 
 impl FromStr for Voters {
     type Err = OptionError;
@@ -32,7 +32,7 @@ impl fmt::Display for Voters {
 
 /// After this long with less than half of the desktops those that are here go on by themselves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Autonomy(pub Duration);
+pub(crate) struct Autonomy(pub Duration);
 
 impl FromStr for Autonomy {
     type Err = OptionError;

@@ -9,10 +9,13 @@ mod quantity;
 #[cfg(test)]
 mod tests;
 
-pub use address::{DEFAULT_PEER_PORT, PeerAddress, parse_api_listen, parse_listen};
-pub use cluster::{Autonomy, MAX_VOTERS, Voters};
-pub use gaggle_base::paths::{DEFAULT_API_PORT, ROOT_DATA_DIR, admin_kubeconfig};
-pub use quantity::{CpuMillis, MemoryBytes};
+pub(crate) use address::PeerAddress;
+pub(crate) use address::{DEFAULT_PEER_PORT, parse_api_listen, parse_listen};
+pub(crate) use cluster::MAX_VOTERS;
+pub(crate) use cluster::{Autonomy, Voters};
+pub(crate) use gaggle_base::paths::{DEFAULT_API_PORT, ROOT_DATA_DIR, admin_kubeconfig};
+pub(crate) use quantity::CpuMillis;
+pub(crate) use quantity::MemoryBytes;
 
 use gaggle_base::paths::Account;
 use std::collections::BTreeMap;
@@ -22,15 +25,15 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 /// A passphrase longer than this is a mistaken file, not a passphrase.
-pub const MAX_PASSPHRASE_BYTES: usize = 1024;
+pub(crate) const MAX_PASSPHRASE_BYTES: usize = 1024;
 /// Where Docker listens unless told otherwise.
-pub const DEFAULT_DOCKER_HOST: &str = "unix:///var/run/docker.sock";
+pub(crate) const DEFAULT_DOCKER_HOST: &str = "unix:///var/run/docker.sock";
 /// What Kubernetes offers per node unless told otherwise.
-pub const DEFAULT_MAX_PODS: u32 = 110;
+pub(crate) const DEFAULT_MAX_PODS: u32 = 110;
 
 /// Why an option cannot be taken. Nothing has been bound or written when this is returned.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum OptionError {
+pub(crate) enum OptionError {
     #[error("the passphrase is empty: give at least five words, or leave it out and gaggle makes one")]
     EmptyPassphrase,
     #[error("the passphrase has {0} bytes, more than {MAX_PASSPHRASE_BYTES}: is it the wrong file?")]
@@ -77,11 +80,11 @@ pub enum OptionError {
 
 /// The cluster's passphrase. It never shows in `Debug`, so that no log can contain it.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Passphrase(String);
+pub(crate) struct Passphrase(String);
 
 impl Passphrase {
     /// Takes a passphrase as it was typed or read: white space around it is no part of it.
-    pub fn new(text: &str) -> Result<Self, OptionError> {
+    pub(crate) fn new(text: &str) -> Result<Self, OptionError> {
         let text = text.trim();
         if text.is_empty() {
             return Err(OptionError::EmptyPassphrase);
@@ -98,7 +101,7 @@ impl Passphrase {
     }
 
     /// The secret itself: for key derivation and nothing else.
-    pub fn expose(&self) -> &str {
+    pub(crate) fn expose(&self) -> &str {
         &self.0
     }
 }
@@ -111,7 +114,7 @@ impl fmt::Debug for Passphrase {
 
 /// What to do with a passphrase that can be guessed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum WeakPassphrase {
+pub(crate) enum WeakPassphrase {
     #[default]
     Refuse,
     /// `--force-weak-passphrase`: for trials on one's own machine.
@@ -120,15 +123,15 @@ pub enum WeakPassphrase {
 
 /// The name of a node: a DNS-1123 subdomain, as Kubernetes requires of node names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeName(String);
+pub(crate) struct NodeName(String);
 
 impl NodeName {
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
 
     /// The nearest valid name to a host name: lower case, every other character a '-'.
-    pub fn from_host_name(host: &str) -> Result<Self, OptionError> {
+    pub(crate) fn from_host_name(host: &str) -> Result<Self, OptionError> {
         let text: String = host
             .chars()
             .map(|c| c.to_ascii_lowercase())
@@ -170,7 +173,7 @@ fn is_dns_label(text: &str) -> bool {
 
 /// A node label, `KEY=VALUE`, by the rules of Kubernetes label syntax.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Label {
+pub(crate) struct Label {
     pub key: String,
     pub value: String,
 }
@@ -207,7 +210,7 @@ fn is_label_text(text: &str) -> bool {
 }
 
 /// Labels by key; the same key twice with two values is a mistake, not an order.
-pub fn collect_labels(labels: Vec<Label>) -> Result<BTreeMap<String, String>, OptionError> {
+pub(crate) fn collect_labels(labels: Vec<Label>) -> Result<BTreeMap<String, String>, OptionError> {
     let mut collected = BTreeMap::new();
     for Label { key, value } in labels {
         match collected.insert(key.clone(), value.clone()) {
@@ -222,10 +225,10 @@ pub fn collect_labels(labels: Vec<Label>) -> Result<BTreeMap<String, String>, Op
 
 /// Where the Docker engine listens, as bollard and the docker command spell it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DockerHost(String);
+pub(crate) struct DockerHost(String);
 
 impl DockerHost {
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
 }
@@ -254,22 +257,22 @@ impl fmt::Display for DockerHost {
 
 /// What this process can see of the desktop; an argument, so that defaults can be tested.
 #[derive(Clone, Debug, Default)]
-pub struct Surroundings {
-    pub host_name: String,
-    pub home: Option<PathBuf>,
-    pub xdg_data_home: Option<PathBuf>,
-    pub root: bool,
+pub(crate) struct Surroundings {
+    pub(crate) host_name: String,
+    pub(crate) home: Option<PathBuf>,
+    pub(crate) xdg_data_home: Option<PathBuf>,
+    pub(crate) root: bool,
 }
 
 impl Surroundings {
-    pub fn here() -> Self {
+    pub(crate) fn here() -> Self {
         let Account { home, xdg_data_home, root } = Account::current();
         let host_name = nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned();
         Self { host_name, home, xdg_data_home, root }
     }
 
     /// Where a node keeps its data unless told otherwise.
-    pub fn data_dir(&self) -> Result<PathBuf, OptionError> {
+    pub(crate) fn data_dir(&self) -> Result<PathBuf, OptionError> {
         let Self { home, xdg_data_home, root, .. } = self.clone();
         Account { home, xdg_data_home, root }.data_dir().ok_or(OptionError::NoHome)
     }
@@ -277,7 +280,7 @@ impl Surroundings {
 
 /// What a node gives to its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum NodeKind {
+pub(crate) enum NodeKind {
     /// It counts toward quorum, may vote, and holds copies.
     #[default]
     Host,
@@ -287,47 +290,47 @@ pub enum NodeKind {
 
 /// Everything that `gaggle up` was told, valid and complete.
 #[derive(Clone, Debug)]
-pub struct UpOptions {
+pub(crate) struct UpOptions {
     /// `None`: rejoin the cluster that the data directory remembers, or make a passphrase and found one.
     pub passphrase: Option<Passphrase>,
-    pub weak_passphrase: WeakPassphrase,
+    pub(crate) weak_passphrase: WeakPassphrase,
     pub name: NodeName,
     /// Absolute.
     pub data_dir: PathBuf,
-    pub docker_host: DockerHost,
+    pub(crate) docker_host: DockerHost,
     /// Where other desktops reach this one (libp2p over TCP).
     pub listen: SocketAddr,
     /// Where kubectl and the commands reach this node's API (TLS).
-    pub api_listen: SocketAddr,
+    pub(crate) api_listen: SocketAddr,
     pub peers: Vec<PeerAddress>,
     pub labels: BTreeMap<String, String>,
     /// What this desktop offers; `None`: all CPUs, and three quarters of the memory.
-    pub cpu: Option<CpuMillis>,
+    pub(crate) cpu: Option<CpuMillis>,
     pub memory: Option<MemoryBytes>,
-    pub max_pods: u32,
+    pub(crate) max_pods: u32,
     /// The largest voter set; the leader's counts.
     pub voters: Voters,
     /// `None`: less than half never go on by themselves.
-    pub autonomy: Option<Autonomy>,
-    pub data_port: Option<u16>,
-    pub share: super::owner::Share,
-    pub sleep_after: Option<std::time::Duration>,
+    pub(crate) autonomy: Option<Autonomy>,
+    pub(crate) data_port: Option<u16>,
+    pub(crate) share: super::owner::Share,
+    pub(crate) sleep_after: Option<std::time::Duration>,
     pub kind: NodeKind,
-    pub confinement: gaggle_sched::confinement::Confinement,
-    pub workflow_loopback: gaggle_base::web::Loopback,
+    pub(crate) confinement: gaggle_sched::confinement::Confinement,
+    pub(crate) workflow_loopback: gaggle_base::web::Loopback,
     /// The given passphrase replaces the node's own, even if no known node has it.
-    pub replaces_passphrase: bool,
+    pub(crate) replaces_passphrase: bool,
     /// What is given as the passphrase is the code of an invitation.
-    pub has_invitation: bool,
-    pub caps_processes: bool,
+    pub(crate) has_invitation: bool,
+    pub(crate) caps_processes: bool,
     /// The node of `map --local`. It looks for no peers, takes no fixed port, has no pod network, and leaves no container.
     /// So it can run beside a cluster's node.
-    pub is_private: bool,
+    pub(crate) is_private: bool,
 }
 
 impl UpOptions {
     /// The checks that need more than one option.
-    pub fn check(&self) -> Result<(), OptionError> {
+    pub(crate) fn check(&self) -> Result<(), OptionError> {
         if self.listen == self.api_listen && self.listen.port() != 0 {
             return Err(OptionError::SameAddress(self.listen));
         }

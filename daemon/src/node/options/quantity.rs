@@ -11,7 +11,7 @@ pub(super) const MIN_MEMORY_TEXT: &str = "64Mi";
 
 /// Thousandths of a core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CpuMillis(pub u64);
+pub(crate) struct CpuMillis(pub u64);
 
 impl FromStr for CpuMillis {
     type Err = OptionError;
@@ -32,7 +32,7 @@ impl fmt::Display for CpuMillis {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemoryBytes(pub u64);
+pub(crate) struct MemoryBytes(pub u64);
 
 const MEMORY_SUFFIXES: [&str; 10] = ["Ki", "Mi", "Gi", "Ti", "Pi", "k", "M", "G", "T", "P"];
 

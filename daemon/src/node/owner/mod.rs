@@ -9,7 +9,7 @@ mod presence;
 mod share;
 
 pub(crate) use presence::Presence;
-pub use share::Share;
+pub(crate) use share::Share;
 pub(crate) use share::{Pause, local_minute};
 
 use activity::Activity;
@@ -24,18 +24,18 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 /// What is known. `None`: there is no such thing here, or the system does not tell.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct OwnerState {
-    pub on_battery: Option<bool>,
-    pub active: Option<bool>,
+pub(crate) struct OwnerState {
+    pub(crate) on_battery: Option<bool>,
+    pub(crate) active: Option<bool>,
 }
 
 /// Where the system tells it.
 #[derive(Clone, Debug)]
-pub struct Sources {
+pub(crate) struct Sources {
     /// One directory a battery or power supply.
     pub power: PathBuf,
     /// Where terminals are.
-    pub devices: PathBuf,
+    pub(crate) devices: PathBuf,
     /// The control groups.
     pub groups: PathBuf,
 }
@@ -51,7 +51,7 @@ impl Default for Sources {
 }
 
 /// Looks for ever, and tells what it sees; the first look is made before this returns.
-pub fn watch(sources: Sources) -> watch::Receiver<OwnerState> {
+pub(crate) fn watch(sources: Sources) -> watch::Receiver<OwnerState> {
     let mut activity = Activity::default();
     let mut look = move || OwnerState {
         on_battery: battery::on_battery(&sources.power),

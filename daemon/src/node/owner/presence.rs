@@ -6,7 +6,7 @@ use crate::node::logind::{Session, Sessions};
 use std::time::{Instant, SystemTime};
 
 #[derive(Default)]
-pub struct Presence {
+pub(crate) struct Presence {
     activity: Activity,
     sessions: Sessions,
     sources: Sources,
@@ -14,7 +14,7 @@ pub struct Presence {
 
 impl Presence {
     /// The owner counts as present until logind has answered once.
-    pub async fn look(&mut self) -> bool {
+    pub(crate) async fn look(&mut self) -> bool {
         let in_session = self.sessions.look().await.is_none_or(|all| all.iter().any(Session::is_in_use));
         let Sources { devices, groups, .. } = &self.sources;
         self.activity.look(devices, groups, Instant::now(), SystemTime::now()) == Some(true) || in_session

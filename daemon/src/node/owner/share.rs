@@ -9,7 +9,7 @@ use std::path::Path;
 use std::str::FromStr;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Share {
+pub(crate) enum Share {
     #[default]
     Always,
     Idle,
@@ -53,7 +53,7 @@ impl fmt::Display for Share {
 }
 
 impl Share {
-    pub fn at(self, minute: u32, is_paused: bool, is_owner_present: bool) -> Sharing {
+    pub(crate) fn at(self, minute: u32, is_paused: bool, is_owner_present: bool) -> Sharing {
         match self {
             _ if is_paused => Sharing::Paused,
             Self::Always => Sharing::Always,
@@ -68,31 +68,31 @@ impl Share {
 }
 
 /// Minutes since midnight in the system's time zone.
-pub fn local_minute() -> u32 {
+pub(crate) fn local_minute() -> u32 {
     let now = jiff::Zoned::now();
     (i32::from(now.hour()) * 60 + i32::from(now.minute())).unsigned_abs()
 }
 
 /// `gaggle pause`. It is saved, so that it outlasts a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pause {
-    pub paused: bool,
+pub(crate) struct Pause {
+    pub(crate) paused: bool,
     /// `None`: until `gaggle resume`.
     pub until: Option<Timestamp>,
 }
 
 impl Pause {
-    pub fn holds(&self, now: Timestamp) -> bool {
+    pub(crate) fn holds(&self, now: Timestamp) -> bool {
         self.paused && self.until.is_none_or(|until| now < until)
     }
 
     /// A file that cannot be read counts as a pause: the owner comes first.
-    pub fn load(file: &Path) -> Self {
+    pub(crate) fn load(file: &Path) -> Self {
         let saved = std::fs::read(file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         saved.unwrap_or(Self { paused: file.exists(), until: None })
     }
 
-    pub fn save(&self, file: &Path) -> anyhow::Result<()> {
+    pub(crate) fn save(&self, file: &Path) -> anyhow::Result<()> {
         write_atomically(file, &serde_json::to_vec(self)?)
     }
 }

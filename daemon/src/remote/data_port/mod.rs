@@ -33,7 +33,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsStream;
 
-pub const DEFAULT_DATA_PORT: u16 = 7475;
+pub(crate) const DEFAULT_DATA_PORT: u16 = 7475;
 
 /// The libp2p protocol that answers with the data port's address.
 const LOCATE: &str = "/gaggle/data-port/1";
@@ -58,7 +58,7 @@ struct Hello {
 
 /// A handle on the data port. Cheap to clone; the port closes when the transport shuts down.
 #[derive(Clone)]
-pub struct DataPort(Arc<Shared>);
+pub(crate) struct DataPort(Arc<Shared>);
 
 struct Shared {
     transport: Transport,
@@ -71,14 +71,14 @@ struct Shared {
 }
 
 /// The connections that peers open for one protocol, over either carrier.
-pub struct Incoming {
+pub(crate) struct Incoming {
     direct: mpsc::Receiver<Accepted>,
     fallback: Acceptor,
 }
 
 impl Incoming {
     /// The next connection and its authenticated peer; `None` after the transport has shut down. Cancel-safe.
-    pub async fn next(&mut self) -> Option<(PeerId, Box<dyn Connection>)> {
+    pub(crate) async fn next(&mut self) -> Option<(PeerId, Box<dyn Connection>)> {
         tokio::select! {
             Some(accepted) = self.direct.recv() => Some(accepted),
             stream = self.fallback.next() => stream.map(|(peer, stream)| (peer, Box::new(stream) as _)),
@@ -89,7 +89,7 @@ impl Incoming {
 impl DataPort {
     /// Listens on `port`. Without one it takes [`DEFAULT_DATA_PORT`], or any free port if that is in use.
     /// `seed` is the secret, equal on all nodes, from which the certificate authority is derived.
-    pub async fn start(
+    pub(crate) async fn start(
         transport: Transport,
         seed: &[u8; 32],
         ip: IpAddr,
@@ -131,7 +131,7 @@ impl DataPort {
     }
 
     /// Accepts the connections of a protocol, with at most `capacity` waiting on each carrier.
-    pub fn accept(&self, protocol: &'static str, capacity: usize) -> io::Result<Incoming> {
+    pub(crate) fn accept(&self, protocol: &'static str, capacity: usize) -> io::Result<Incoming> {
         let fallback = self.0.transport.accept(protocol, capacity).map_err(io::Error::other)?;
         let (queue, direct) = mpsc::channel(capacity.max(1));
         lock(&self.0.protocols).insert(protocol, queue);
@@ -142,7 +142,7 @@ impl DataPort {
     ///
     /// # Errors
     /// [`io::ErrorKind::Unsupported`] if the peer does not accept the protocol.
-    pub async fn open(&self, peer: PeerId, protocol: &'static str) -> io::Result<Box<dyn Connection>> {
+    pub(crate) async fn open(&self, peer: PeerId, protocol: &'static str) -> io::Result<Box<dyn Connection>> {
         if self.0.transport.relay_to(peer).is_some() {
             match relay::open(self, peer, protocol).await {
                 Ok(Some(connection)) => return Ok(connection),

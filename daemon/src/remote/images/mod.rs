@@ -93,12 +93,12 @@ impl ClusterImages {
     }
 
     /// The builds of the peers that answer, by node and tag.
-    pub async fn builds(&self) -> BTreeMap<String, BTreeMap<String, Build>> {
+    pub(crate) async fn builds(&self) -> BTreeMap<String, BTreeMap<String, Build>> {
         self.ask_all(&Request::List).await
     }
 
     /// The id and the registry digests of a tag's build on each peer that has one.
-    pub async fn digests(&self, tag: &str) -> Vec<(String, Vec<String>)> {
+    pub(crate) async fn digests(&self, tag: &str) -> Vec<(String, Vec<String>)> {
         self.ask_all::<Option<_>>(&Request::Digests(tag.into())).await.into_values().flatten().collect()
     }
 
@@ -113,7 +113,7 @@ impl ClusterImages {
     }
 
     /// The entrypoint of an image, from the first peer that has it.
-    pub async fn entrypoint(&self, name: &str) -> Option<Vec<String>> {
+    pub(crate) async fn entrypoint(&self, name: &str) -> Option<Vec<String>> {
         let ask = |(peer, _): (PeerId, String)| async move {
             let mut stream = self.transport.open(peer, PROTOCOL).await.ok()?;
             call(&mut stream, &Request::Entrypoint(name.into()), MAX_LIST_BYTES).await.ok().flatten()
@@ -124,7 +124,7 @@ impl ClusterImages {
 
     /// Asks all reachable peers to remove an image. Returns whether each had it, by node. A peer that turns out to be
     /// unreachable is left out.
-    pub async fn remove(&self, name: &str) -> Vec<(String, Result<bool, String>)> {
+    pub(crate) async fn remove(&self, name: &str) -> Vec<(String, Result<bool, String>)> {
         let removals = self.peers().into_iter().map(|(peer, node)| async move {
             let mut stream = match timeout(REMOVE_TIMEOUT, self.transport.open(peer, PROTOCOL)).await.ok()? {
                 Ok(stream) => stream,

@@ -24,7 +24,7 @@ struct Server {
 
 impl ClusterImages {
     /// Serves this node's images until the transport shuts down.
-    pub fn serve(&self, agent: Agent) -> io::Result<()> {
+    pub(crate) fn serve(&self, agent: Agent) -> io::Result<()> {
         let mut incoming = self.data_port.accept(PROTOCOL, SERVED)?;
         let server = Arc::new(Server {
             agent,

@@ -16,7 +16,7 @@ const REDRAFT_WITHIN: Duration = Duration::from_secs(1);
 const _: () = assert!(REDRAFT_WITHIN.as_secs() < MIN_SAFE_GRACE.as_secs() / 4);
 
 /// A submission that waits for its answer. Dropping it tells the sender that the outcome is unknown.
-pub struct Queued {
+pub(crate) struct Queued {
     submission: Submission,
     answer: oneshot::Sender<Applied>,
     arrived: Instant,
@@ -67,7 +67,7 @@ impl Queue {
 }
 
 /// The leader's loop.
-pub async fn run(storage: Arc<Storage>, new: mpsc::Receiver<Queued>) {
+pub(crate) async fn run(storage: Arc<Storage>, new: mpsc::Receiver<Queued>) {
     let started = Instant::now();
     let view = &storage.config.view;
     let mut reservations = Reservations::default();

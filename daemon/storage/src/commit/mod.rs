@@ -3,7 +3,7 @@
 
 mod leader;
 
-pub use leader::{Queued, run};
+pub(crate) use leader::{Queued, run};
 
 use crate::Storage;
 use crate::moment::Moment;
@@ -28,33 +28,33 @@ const CATCH_UP: Duration = Duration::from_secs(5);
 /// A commit may take a quarter of this time on a busy leader. With a shorter grace period, its pieces can be collected first.
 pub const MIN_SAFE_GRACE: Duration = Duration::from_secs(20);
 /// The most operations in one message.
-pub const BATCH_OPERATIONS: usize = 256;
+pub(crate) const BATCH_OPERATIONS: usize = 256;
 /// A message takes no further operation beyond this many extents.
 const BATCH_EXTENTS: usize = 2048;
-pub const DELETIONS_PER_TRANSACTION: usize = 512;
+pub(crate) const DELETIONS_PER_TRANSACTION: usize = 512;
 
-pub enum Submission {
+pub(crate) enum Submission {
     Batch(Arc<Batch>),
     Request(Arc<Request>),
 }
 
 /// The leader's answer.
 #[derive(Serialize, Deserialize)]
-pub struct Applied {
+pub(crate) struct Applied {
     outcome: Outcome,
     revision: Revision,
 }
 
 /// The form of [`Applied`] that answers a [`Request`].
 #[derive(Serialize, Deserialize)]
-pub struct Committed {
+pub(crate) struct Committed {
     outcome: Result<(), Error>,
     revision: Revision,
 }
 
 impl Committed {
     /// `None` tells the client to try again.
-    pub fn of(Applied { outcome, revision }: Applied) -> Option<Self> {
+    pub(crate) fn of(Applied { outcome, revision }: Applied) -> Option<Self> {
         match outcome.rejection {
             Some(Rejection::Reserved) => None,
             rejection => Some(Self { outcome: rejection.map_or(Ok(()), |why| Err(why.into())), revision }),
@@ -70,7 +70,7 @@ impl From<Committed> for Applied {
 }
 
 /// How many of these operations fit one message. At least one does.
-pub fn batch_length<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> usize {
+pub(crate) fn batch_length<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> usize {
     let mut extents = 0;
     let fits = |(index, operation): &(usize, &Operation)| {
         extents += operation.extents().len();

@@ -7,7 +7,8 @@
 mod room;
 mod segments;
 
-pub use room::{Reserve, for_others};
+pub(crate) use room::Reserve;
+pub(crate) use room::for_others;
 
 use crate::packs::{Pack, Packs};
 use crate::partial::Partials;
@@ -26,9 +27,9 @@ use tempfile::{NamedTempFile, TempPath};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// The unit in which pieces are read, written and sent.
-pub const CHUNK_BYTES: usize = 512 << 10;
+pub(crate) const CHUNK_BYTES: usize = 512 << 10;
 /// A transfer fails after this long without progress.
-pub const SILENCE: Duration = Duration::from_secs(60);
+pub(crate) const SILENCE: Duration = Duration::from_secs(60);
 const MAX_CACHE_BYTES: u64 = 10 << 30;
 /// Less on a disk of under ten times this size.
 const MIN_CACHE_BYTES: u64 = 128 << 20;
@@ -42,7 +43,7 @@ const REMEMBERED_FROM_BYTES: u64 = 16 << 10;
 /// Inode number, size and modification time.
 type Stamp = (u64, u64, i64, i64);
 
-pub struct Disk {
+pub(crate) struct Disk {
     dir: PathBuf,
     node: String,
     /// Of the files in `pieces/`.
@@ -76,17 +77,17 @@ struct Packed {
 }
 
 /// A piece in a temporary file.
-pub struct Received {
+pub(crate) struct Received {
     pub path: TempPath,
     pub hash: Hash,
     pub size: u32,
 }
 
-pub async fn unless_silent<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+pub(crate) async fn unless_silent<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     tokio::time::timeout(SILENCE, work).await.map_err(|_| io::ErrorKind::TimedOut)?
 }
 
-pub fn hash_file(path: &Path) -> io::Result<Hash> {
+pub(crate) fn hash_file(path: &Path) -> io::Result<Hash> {
     Ok(Hash(blake3::Hasher::new().update_reader(File::open(path)?)?.finalize().into()))
 }
 
@@ -100,13 +101,13 @@ fn age(file: &fs::Metadata) -> Option<Duration> {
 }
 
 /// Creates a private directory, or removes the files in it.
-pub fn empty_directory(dir: &Path) -> io::Result<()> {
+pub(crate) fn empty_directory(dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     fs::read_dir(dir)?.try_for_each(|entry| fs::remove_file(entry?.path()))
 }
 
 impl Disk {
-    pub fn open(dir: &Path, node: &str) -> io::Result<Self> {
+    pub(crate) fn open(dir: &Path, node: &str) -> io::Result<Self> {
         ["cache", "incoming"].iter().try_for_each(|name| empty_directory(&dir.join(name)))?;
         for place in ["pieces", "packs"].map(|name| dir.join(name)).iter().filter(|place| !place.exists()) {
             fs::create_dir(place)?;
@@ -133,7 +134,7 @@ impl Disk {
     }
 
     /// Runs blocking methods from async code.
-    pub async fn run<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
@@ -145,12 +146,12 @@ impl Disk {
         self.dir.join(place).join(hash.to_string())
     }
 
-    pub fn incoming(&self) -> io::Result<NamedTempFile> {
+    pub(crate) fn incoming(&self) -> io::Result<NamedTempFile> {
         NamedTempFile::new_in(self.dir.join("incoming"))
     }
 
     /// Reads up to `limit` bytes into a temporary file.
-    pub async fn receive(&self, from: impl AsyncRead + Unpin, limit: u32) -> io::Result<Received> {
+    pub(crate) async fn receive(&self, from: impl AsyncRead + Unpin, limit: u32) -> io::Result<Received> {
         let limit = limit.min(PIECE_BYTES);
         let (mut from, incoming) = (from.take(limit.into()), self.dir.join("incoming"));
         let mut file = blocking(move || NamedTempFile::new_in(incoming)).await?;
@@ -173,7 +174,7 @@ impl Disk {
     }
 
     /// Makes a file this node's durable copy of a piece. The file must never be written again.
-    pub fn keep(&self, file: &Path, hash: Hash) -> Result<(), Error> {
+    pub(crate) fn keep(&self, file: &Path, hash: Hash) -> Result<(), Error> {
         if self.renew(hash) {
             return self.sync(hash);
         }
@@ -189,7 +190,7 @@ impl Disk {
     }
 
     /// Makes durable copies of small pieces, with one sync.
-    pub fn keep_small(&self, pieces: &[(Hash, ByteBuf)]) -> Result<(), Error> {
+    pub(crate) fn keep_small(&self, pieces: &[(Hash, ByteBuf)]) -> Result<(), Error> {
         if locked(&self.packed).bytes > MAX_PACKED_BYTES {
             self.unpack_all()?;
         }
@@ -227,19 +228,19 @@ impl Disk {
         Ok(())
     }
 
-    pub fn unpack_all(&self) -> Result<(), Error> {
+    pub(crate) fn unpack_all(&self) -> Result<(), Error> {
         let hashes: Vec<Hash> = locked(&self.packed).pieces.keys().copied().collect();
         Ok(hashes.into_iter().try_for_each(|hash| self.unpack(hash))?)
     }
 
     /// Whether there are pieces to unpack, and none was added for this long.
-    pub fn has_packed_pieces(&self, quiet_for: Duration) -> bool {
+    pub(crate) fn has_packed_pieces(&self, quiet_for: Duration) -> bool {
         let packed = locked(&self.packed);
         !packed.pieces.is_empty() && packed.last_added.is_some_and(|at| at.elapsed() >= quiet_for)
     }
 
     /// Syncs the files of small pieces that were stored before the previous call, and deletes their packs.
-    pub fn retire_packs(&self) -> Result<(), Error> {
+    pub(crate) fn retire_packs(&self) -> Result<(), Error> {
         self.unpack_all()?;
         Ok(self.packs.retire(|hashes| {
             for hash in hashes {
@@ -253,7 +254,7 @@ impl Disk {
     }
 
     /// Makes an existing copy durable, with its name.
-    pub fn sync(&self, hash: Hash) -> Result<(), Error> {
+    pub(crate) fn sync(&self, hash: Hash) -> Result<(), Error> {
         File::open(self.path("pieces", hash))?.sync_data()?;
         self.sync_names()
     }
@@ -263,7 +264,7 @@ impl Disk {
     }
 
     /// Restarts the grace period of copies that no record names yet.
-    pub fn protect(&self, hashes: impl IntoIterator<Item = Hash>) {
+    pub(crate) fn protect(&self, hashes: impl IntoIterator<Item = Hash>) {
         let mut unwanted = locked(&self.unwanted);
         for hash in hashes {
             unwanted.remove(&hash);
@@ -271,13 +272,13 @@ impl Disk {
     }
 
     /// Whether this node has an intact copy. It then stays for a grace period at least.
-    pub fn renew(&self, hash: Hash) -> bool {
+    pub(crate) fn renew(&self, hash: Hash) -> bool {
         self.protect([hash]);
         self.verify("pieces", hash).is_some() && self.touch(hash)
     }
 
     /// As [`Disk::renew`], without reading the copy.
-    pub fn touch(&self, hash: Hash) -> bool {
+    pub(crate) fn touch(&self, hash: Hash) -> bool {
         locked(&self.packed).pieces.contains_key(&hash) || self.touch_file(hash)
     }
 
@@ -296,18 +297,18 @@ impl Disk {
     }
 
     /// The time since a copy was last stored or renewed.
-    pub fn age(&self, hash: Hash) -> Option<Duration> {
+    pub(crate) fn age(&self, hash: Hash) -> Option<Duration> {
         age(&fs::metadata(self.path("pieces", hash)).ok()?)
     }
 
     /// The size of a copy that has not been stored or renewed for this long.
-    pub fn size_if_older(&self, hash: Hash, limit: Duration) -> Option<u64> {
+    pub(crate) fn size_if_older(&self, hash: Hash, limit: Duration) -> Option<u64> {
         let file = fs::metadata(self.path("pieces", hash)).ok()?;
         (age(&file)? > limit).then_some(file.len())
     }
 
     /// Deletes a copy, if there is one, and returns its size.
-    pub fn delete(&self, hash: Hash) -> io::Result<u64> {
+    pub(crate) fn delete(&self, hash: Hash) -> io::Result<u64> {
         let path = self.path("pieces", hash);
         match fs::metadata(&path).and_then(|file| fs::remove_file(path).map(|()| file.len())) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
@@ -316,7 +317,7 @@ impl Disk {
     }
 
     /// The file with a piece's verified content.
-    pub fn find(&self, hash: Hash) -> Option<PathBuf> {
+    pub(crate) fn find(&self, hash: Hash) -> Option<PathBuf> {
         if let Some((used, _)) = locked(&self.cache).pieces.get_mut(&hash) {
             *used = Instant::now();
         }
@@ -358,7 +359,7 @@ impl Disk {
         }
     }
 
-    pub fn cache(&self, piece: Received) -> Result<PathBuf, Error> {
+    pub(crate) fn cache(&self, piece: Received) -> Result<PathBuf, Error> {
         self.partials.remove(piece.hash);
         self.shrink_cache()?;
         let path = self.path("cache", piece.hash);
@@ -397,7 +398,7 @@ impl Disk {
     }
 
     /// The pieces of which this node has a durable copy.
-    pub fn list(&self) -> io::Result<HashSet<Hash>> {
+    pub(crate) fn list(&self) -> io::Result<HashSet<Hash>> {
         // In this order, a piece that is unpacked meanwhile is in one of the two.
         let mut hashes: HashSet<Hash> = locked(&self.packed).pieces.keys().copied().collect();
         for entry in fs::read_dir(self.dir.join("pieces"))? {
@@ -407,7 +408,7 @@ impl Disk {
     }
 
     /// Deletes the copies that every call during `grace` has named as unwanted.
-    pub fn sweep(&self, now_unwanted: &HashSet<Hash>, grace: Duration) -> Result<(), Error> {
+    pub(crate) fn sweep(&self, now_unwanted: &HashSet<Hash>, grace: Duration) -> Result<(), Error> {
         self.partials.remove_unused();
         prune(&mut locked(&self.verified), |(_, at)| at.elapsed() < VERIFIED_FOR);
         locked(&self.unwanted).retain(|hash, _| now_unwanted.contains(hash));

@@ -13,14 +13,14 @@ const MIN_OTHERS_BYTES: u64 = 8 * PIECE_BYTES as u64;
 
 /// For whom a write leaves room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reserve {
+pub(crate) enum Reserve {
     Owner,
     /// Also for the namespaces that store less than the writer's.
     OwnerAndOthers,
 }
 
 /// What is kept for other namespaces, if copies may take `capacity`.
-pub fn for_others(capacity: u64) -> u64 {
+pub(crate) fn for_others(capacity: u64) -> u64 {
     (capacity / 20).clamp(MIN_OTHERS_BYTES, MAX_RESERVE_BYTES).min(capacity / 4)
 }
 
@@ -30,12 +30,12 @@ impl Disk {
     }
 
     /// About what the copies take, whether they are in use or not.
-    pub fn stored_bytes(&self) -> u64 {
+    pub(crate) fn stored_bytes(&self) -> u64 {
         self.stored_bytes.load(Ordering::Relaxed).max(0) as u64
     }
 
     /// Sets [`Self::stored_bytes`] from the files. One that comes or goes meanwhile may be counted wrongly until the next time.
-    pub fn recount(&self) -> Result<(), Error> {
+    pub(crate) fn recount(&self) -> Result<(), Error> {
         let before = self.stored_bytes.load(Ordering::Relaxed);
         let sizes = fs::read_dir(self.dir.join("pieces"))?
             .filter_map(|entry| Some(entry.ok()?.metadata().ok()?.len()));
@@ -56,7 +56,7 @@ impl Disk {
     }
 
     /// The room for more copies while the cache has its least size.
-    pub fn free_bytes(&self) -> Result<u64, Error> {
+    pub(crate) fn free_bytes(&self) -> Result<u64, Error> {
         let cached = locked(&self.cache).bytes;
         Ok(cached.saturating_add_signed(self.headroom()?).saturating_sub(self.min_cache_bytes()?))
     }
@@ -68,12 +68,12 @@ impl Disk {
     }
 
     /// Whether about nine tenths of the room for copies are taken.
-    pub fn is_nearly_full(&self) -> Result<bool, Error> {
+    pub(crate) fn is_nearly_full(&self) -> Result<bool, Error> {
         Ok(self.free_bytes()? <= self.stored_bytes() / 9 + MIN_OTHERS_BYTES)
     }
 
     /// Fails unless another piece fits.
-    pub fn check_room(&self, reserve: Reserve) -> Result<(), Error> {
+    pub(crate) fn check_room(&self, reserve: Reserve) -> Result<(), Error> {
         self.shrink_cache()?;
         let refusal = |rest: &str| {
             Err(Error::NoSpace(format!(

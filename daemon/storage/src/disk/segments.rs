@@ -23,17 +23,17 @@ fn covers(present: &Present, range: &Range<u64>) -> bool {
 
 impl Disk {
     /// Does not block.
-    pub fn has_segment(&self, name: Hash, range: &Range<u64>) -> bool {
+    pub(crate) fn has_segment(&self, name: Hash, range: &Range<u64>) -> bool {
         locked(&self.segments).get(&name).is_some_and(|present| covers(present, range))
     }
 
-    pub fn read_segment(&self, name: Hash, range: Range<u64>) -> Option<Vec<u8>> {
+    pub(crate) fn read_segment(&self, name: Hash, range: Range<u64>) -> Option<Vec<u8>> {
         let (file, present) = self.open_segment(name).ok()?;
         let mut bytes = vec![0; (range.end - range.start) as usize];
         (covers(&present, &range) && file.read_exact_at(&mut bytes, range.start).is_ok()).then_some(bytes)
     }
 
-    pub fn write_segment(&self, name: Hash, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn write_segment(&self, name: Hash, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.shrink_cache()?;
         let (file, present) = self.open_segment(name)?;
         file.write_all_at(bytes, offset)?;

@@ -12,12 +12,12 @@ fn parse_stamp(stamp: &[u8]) -> Option<Timestamp> {
 
 /// Docker splits a long line into messages and stamps each one. This removes the stamps inside a line.
 #[derive(Default)]
-pub struct Joiner {
+pub(crate) struct Joiner {
     in_line: bool,
 }
 
 impl Joiner {
-    pub fn feed(&mut self, mut message: Vec<u8>) -> Vec<u8> {
+    pub(super) fn feed(&mut self, mut message: Vec<u8>) -> Vec<u8> {
         if self.in_line
             && let Some(space) = message.iter().take(MAX_STAMP_BYTES).position(|byte| *byte == b' ')
             && parse_stamp(&message[..space]).is_some()
@@ -29,7 +29,7 @@ impl Joiner {
     }
 }
 
-pub struct Filter {
+pub(crate) struct Filter {
     timestamps: bool,
     since_s: Option<i64>,
     lines_to_skip: u64,
@@ -42,7 +42,7 @@ pub struct Filter {
 
 impl Filter {
     /// `lines` is the log's length. It matters only with `tail_lines`.
-    pub fn new(options: &LogOptions, lines: u64, now: Timestamp) -> Self {
+    pub(super) fn new(options: &LogOptions, lines: u64, now: Timestamp) -> Self {
         let since_time = options.since_time.as_ref().and_then(|time| parse_stamp(time.as_bytes()));
         let ago = options.since_seconds.map(|seconds| now.as_second().saturating_sub_unsigned(seconds));
         Self {
@@ -55,7 +55,7 @@ impl Filter {
         }
     }
 
-    pub fn feed(&mut self, chunk: &[u8]) -> Vec<u8> {
+    pub(super) fn feed(&mut self, chunk: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
         for part in chunk.split_inclusive(|byte| *byte == b'\n') {
             let mut text = part;

@@ -78,7 +78,7 @@ impl PodLogs {
     }
 
     /// Stores the logs of the pods that have finished on this node. Returns whether none is left.
-    pub async fn store_pending(&self) -> bool {
+    pub(crate) async fn store_pending(&self) -> bool {
         let Backlog { seen, pods } = &mut *self.backlog.lock().await;
         self.storage.config.view.read(|store| {
             match seen.replace(store.seen()).map(|seen| store.changes_since(seen)) {

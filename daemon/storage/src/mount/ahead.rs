@@ -17,11 +17,11 @@ const MAX_RUNS: usize = 4096;
 
 /// What has been read of a file. A set, since the kernel's requests arrive out of order.
 #[derive(Default)]
-pub struct Runs(Ranges);
+pub(super) struct Runs(Ranges);
 
 impl Runs {
     /// Notes a read, and returns the length of the run that it ends.
-    pub fn after(&mut self, read: Range<u64>) -> u64 {
+    pub(super) fn after(&mut self, read: Range<u64>) -> u64 {
         if self.0.count() > MAX_RUNS {
             *self = Self::default();
         }
@@ -32,14 +32,14 @@ impl Runs {
 }
 
 #[derive(Default)]
-pub struct ReadAhead {
+pub(crate) struct ReadAhead {
     runs: Runs,
     requested: Ranges,
 }
 
 impl ReadAhead {
     /// Notes a read, and returns what to fetch in the background. That may be empty, or go beyond the file's end.
-    pub fn after(&mut self, read: Range<u64>) -> Range<u64> {
+    pub(super) fn after(&mut self, read: Range<u64>) -> Range<u64> {
         if self.requested.count() > MAX_RUNS {
             self.requested = Ranges::default();
         }

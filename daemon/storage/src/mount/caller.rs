@@ -22,14 +22,14 @@ const SIGNALED: u64 = 0x400;
 const SIGKILL: u64 = 1 << 8;
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Fate {
+pub(crate) enum Fate {
     Running,
     Exiting,
     Killed,
 }
 
 /// Reading this blocks while the process is in `execve`.
-pub async fn fate(pid: u32) -> Fate {
+pub(crate) async fn fate(pid: u32) -> Fate {
     let stat = tokio::fs::read(format!("/proc/{pid}/stat")).await.unwrap_or_default();
     fate_in(&String::from_utf8_lossy(&stat))
 }
@@ -66,7 +66,7 @@ async fn while_alive<F: Future>(pid: u32, work: F) -> Result<F::Output, Pin<Box<
 }
 
 /// Runs `work` to its end in any case, but returns `None` early if the thread `pid` dies.
-pub async fn unless_dying<T: Send + 'static>(
+pub(crate) async fn unless_dying<T: Send + 'static>(
     pid: u32,
     work: impl Future<Output = T> + Send + 'static,
 ) -> Option<T> {
@@ -75,7 +75,7 @@ pub async fn unless_dying<T: Send + 'static>(
 
 /// Cancels `work` and returns `None` if the thread `pid` dies or is gone. The kernel's read-ahead outlives its process,
 /// and a mount has only a few such requests at a time.
-pub async fn while_wanted<T>(pid: u32, work: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn while_wanted<T>(pid: u32, work: impl Future<Output = T>) -> Option<T> {
     let gone = async {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
@@ -93,11 +93,11 @@ pub async fn while_wanted<T>(pid: u32, work: impl Future<Output = T>) -> Option<
 
 /// The number of a pod's changes, on any of its volumes, that go on after their processes have ended.
 #[derive(Clone, Default)]
-pub struct Abandoned(Arc<watch::Sender<usize>>);
+pub(super) struct Abandoned(Arc<watch::Sender<usize>>);
 
 impl Abandoned {
     /// As [`unless_dying`], for a change that later ones must not overtake.
-    pub async fn unless_dying<T: Send + 'static>(
+    pub(crate) async fn unless_dying<T: Send + 'static>(
         &self,
         pid: u32,
         work: impl Future<Output = T> + Send + 'static,
@@ -116,7 +116,7 @@ impl Abandoned {
     }
 
     /// Waits until there are none. Returns `None` if the thread `pid` dies first.
-    pub async fn finished(&self, pid: u32) -> Option<()> {
+    pub(super) async fn finished(&self, pid: u32) -> Option<()> {
         if *self.0.borrow() == 0 {
             return Some(());
         }

@@ -17,7 +17,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// While the volume has ample room, small writes rely on a check that is this recent.
 const ROOM_KNOWN_FOR: Duration = Duration::from_millis(200);
 
-pub struct Client {
+pub(super) struct Client {
     daemon: Arc<Socket>,
     pub scratch: PathBuf,
     pod: PodRef,
@@ -35,7 +35,7 @@ pub struct Client {
 }
 
 impl Client {
-    pub fn new(daemon: Arc<Socket>, scratch: PathBuf, pod: PodRef, volume: String) -> Self {
+    pub(super) fn new(daemon: Arc<Socket>, scratch: PathBuf, pod: PodRef, volume: String) -> Self {
         Self {
             daemon,
             scratch,
@@ -51,12 +51,12 @@ impl Client {
     }
 
     /// The unique name of this mount in the mount table.
-    pub fn source(&self) -> String {
+    pub(super) fn source(&self) -> String {
         format!("gaggle-{:016x}", self.id)
     }
 
     /// Remembers the first failure, or any disruption.
-    pub fn fail(&self, error: Error) -> Error {
+    pub(super) fn fail(&self, error: Error) -> Error {
         let mut failure = locked(&self.failure);
         if failure.is_none() || matches!(error, Error::Disrupted(_)) {
             *failure = Some(error.clone());
@@ -64,37 +64,37 @@ impl Client {
         error
     }
 
-    pub fn check_intact(&self) -> Result<(), Error> {
+    pub(crate) fn check_intact(&self) -> Result<(), Error> {
         locked(&self.failure).clone().map_or(Ok(()), Err)
     }
 
     /// After a loss that the writer takes for a success. Any later change could be a marker that says so to others.
-    pub fn block(self: &Arc<Self>, error: Error) {
+    pub(super) fn block(self: &Arc<Self>, error: Error) {
         if self.refuse_changes(error.clone()) {
             self.notify(Notice::Blocked(error.to_string()));
         }
     }
 
     /// As [`Client::block`], without an Event. Returns whether changes were accepted until now.
-    pub fn refuse_changes(&self, error: Error) -> bool {
+    pub(crate) fn refuse_changes(&self, error: Error) -> bool {
         locked(&self.untold).replace(self.fail(error)).is_none()
     }
 
-    pub fn check_unblocked(&self) -> Result<(), Error> {
+    pub(crate) fn check_unblocked(&self) -> Result<(), Error> {
         locked(&self.untold).clone().map_or(Ok(()), Err)
     }
 
     /// Emits an Event in the background.
-    pub fn notify(self: &Arc<Self>, notice: Notice) {
+    pub(crate) fn notify(self: &Arc<Self>, notice: Notice) {
         let client = self.clone();
         tokio::spawn(async move { client.ask::<()>(Query::Notify(notice)).await });
     }
 
-    pub fn check_usable(&self) -> Result<(), Error> {
+    pub(crate) fn check_usable(&self) -> Result<(), Error> {
         locked(&self.failure).clone().filter(|error| matches!(error, Error::Disrupted(_))).map_or(Ok(()), Err)
     }
 
-    pub async fn ask<T: DeserializeOwned>(&self, query: Query) -> Result<T, Error> {
+    pub(super) async fn ask<T: DeserializeOwned>(&self, query: Query) -> Result<T, Error> {
         let call = Call { pod: pod_key(&self.pod), volume: self.volume.clone(), query };
         loop {
             self.check_usable()?;
@@ -107,16 +107,16 @@ impl Client {
         }
     }
 
-    pub async fn space(&self) -> Result<Space, Error> {
+    pub(super) async fn space(&self) -> Result<Space, Error> {
         self.ask(Query::Space).await
     }
 
-    pub async fn describe(&self, ino: Ino, source: Source) -> Result<Described, Error> {
+    pub(super) async fn describe(&self, ino: Ino, source: Source) -> Result<Described, Error> {
         self.ask(Query::Describe(ino, source)).await
     }
 
     /// The volume's free bytes, or an error if it or the disk lacks room for `bytes` more.
-    pub async fn room(&self, bytes: u64) -> Result<u64, Error> {
+    pub(super) async fn room(&self, bytes: u64) -> Result<u64, Error> {
         let known = *locked(&self.room);
         if let Some((free, at)) = known
             && bytes <= SMALL_BYTES as u64
@@ -131,7 +131,7 @@ impl Client {
     }
 
     /// Only one call may run at a time: the leader keeps one number per mount.
-    pub async fn commit(&self, operations: Vec<Operation>, new: Vec<Hash>) -> Outcome {
+    pub(super) async fn commit(&self, operations: Vec<Operation>, new: Vec<Hash>) -> Outcome {
         let (sent, after) = *locked(&self.numbers);
         let count = operations.len() as u64;
         let session = Session {
@@ -151,7 +151,7 @@ impl Client {
         outcome
     }
 
-    pub fn has_committed(&self) -> bool {
+    pub(super) fn has_committed(&self) -> bool {
         locked(&self.numbers).1 > 0
     }
 }

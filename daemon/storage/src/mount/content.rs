@@ -63,7 +63,7 @@ impl Segment {
     }
 }
 
-pub struct Content {
+pub(super) struct Content {
     client: Arc<Client>,
     ino: Ino,
     segments: Vec<Segment>,
@@ -80,7 +80,7 @@ pub struct Content {
 }
 
 impl Content {
-    pub fn new(client: Arc<Client>, ino: Ino, extents: Vec<Extent>) -> Self {
+    pub(super) fn new(client: Arc<Client>, ino: Ino, extents: Vec<Extent>) -> Self {
         let mut content = Self {
             version: client.in_use.add_version(),
             client,
@@ -98,7 +98,7 @@ impl Content {
     }
 
     /// To be called after a commit. Until then, the daemon holds the new pieces.
-    pub fn note_pieces(&self) {
+    pub(crate) fn note_pieces(&self) {
         let piece = |segment: &Segment| match segment.data {
             Data::Stored(Extent::Piece(hash, _)) => Some(hash),
             _ => None,
@@ -110,12 +110,12 @@ impl Content {
         self.segments.push(Segment { start: self.size(), size: extent.size(), data: Data::Stored(extent) });
     }
 
-    pub fn size(&self) -> u64 {
+    pub(super) fn size(&self) -> u64 {
         self.segments.last().map_or(0, |last| last.start + last.size)
     }
 
     /// Starts an empty segment, so that further growth leaves the earlier ones as they are.
-    pub fn start_segment(&mut self) {
+    pub(crate) fn start_segment(&mut self) {
         self.push(Extent::Zeros(0));
     }
 
@@ -124,11 +124,11 @@ impl Content {
     }
 
     /// Whether a write at this offset inside the file needs a new scratch file.
-    pub fn is_stored_at(&self, offset: u64) -> bool {
+    pub(crate) fn is_stored_at(&self, offset: u64) -> bool {
         self.segments.get(self.index_of(offset)).is_some_and(|segment| !segment.is_changed())
     }
 
-    pub async fn read(&mut self, mut offset: u64, size: u32) -> Result<Vec<u8>, Error> {
+    pub(super) async fn read(&mut self, mut offset: u64, size: u32) -> Result<Vec<u8>, Error> {
         let end = self.size().min(offset.saturating_add(size.into()));
         let mut out = vec![0; end.saturating_sub(offset) as usize];
         let mut rest = out.as_mut_slice();
@@ -160,7 +160,7 @@ impl Content {
     }
 
     /// Notes a program's read, and has the daemon fetch what it will probably read next.
-    pub fn read_ahead(&mut self, read: Range<u64>) {
+    pub(crate) fn read_ahead(&mut self, read: Range<u64>) {
         let wanted = self.ahead.after(read);
         let segments = self.segments[self.index_of(wanted.start)..].iter();
         for segment in segments.take_while(|segment| segment.start < wanted.end).take(MAX_READ_AHEAD) {
@@ -199,7 +199,7 @@ impl Content {
     }
 
     /// Returns the segments that this write has completed. They are unlikely to change again.
-    pub async fn write(&mut self, mut offset: u64, mut bytes: &[u8]) -> Result<Vec<usize>, Error> {
+    pub(super) async fn write(&mut self, mut offset: u64, mut bytes: &[u8]) -> Result<Vec<usize>, Error> {
         self.grow(offset + bytes.len() as u64).await?;
         let mut completed = Vec::new();
         while !bytes.is_empty() {
@@ -224,7 +224,7 @@ impl Content {
         Ok(completed)
     }
 
-    pub async fn resize(&mut self, size: u64) -> Result<(), Error> {
+    pub(super) async fn resize(&mut self, size: u64) -> Result<(), Error> {
         self.segments.truncate(self.segments.partition_point(|segment| segment.start < size));
         if self.size() > size {
             let index = self.segments.len() - 1;
@@ -312,7 +312,7 @@ impl Content {
     }
 
     /// Whether these bytes are all zero, or beyond the end.
-    pub async fn is_blank(&mut self, range: Range<u64>) -> Result<bool, Error> {
+    pub(crate) async fn is_blank(&mut self, range: Range<u64>) -> Result<bool, Error> {
         for offset in range.clone().step_by(SMALL_BYTES) {
             let bytes = self.read(offset, (range.end - offset).min(SMALL_BYTES as u64) as u32).await?;
             if bytes != vec![0; bytes.len()] {
@@ -323,7 +323,7 @@ impl Content {
     }
 
     /// Overwrites a range with the same range of another version of the file. Its whole extents are shared, not copied.
-    pub async fn copy_from(&mut self, other: &mut Self, range: Range<u64>) -> Result<(), Error> {
+    pub(crate) async fn copy_from(&mut self, other: &mut Self, range: Range<u64>) -> Result<(), Error> {
         self.grow(range.end).await?;
         let mut offset = range.start;
         while offset < range.end {
@@ -344,7 +344,7 @@ impl Content {
     }
 
     /// Splits and joins segments for a commit, `before` being the size at the last one; see [`layout`].
-    pub async fn arrange(&mut self, written: &Ranges, before: u64) -> Result<(), Error> {
+    pub(crate) async fn arrange(&mut self, written: &Ranges, before: u64) -> Result<(), Error> {
         let size = self.size();
         let changed = self.segments.iter().filter(|segment| segment.is_changed());
         let cuts: Vec<u64> =
@@ -376,7 +376,7 @@ impl Content {
     }
 
     /// Starts to store a changed segment in the background, once the pipeline has room.
-    pub async fn store(&mut self, index: usize) -> Result<(), Error> {
+    pub(super) async fn store(&mut self, index: usize) -> Result<(), Error> {
         let segment = &mut self.segments[index];
         if let Data::Memory(bytes) = &segment.data {
             segment.data = scratch(&self.client, bytes)?;
@@ -418,7 +418,7 @@ impl Content {
 
     /// Returns the extents from `offset` on. Large ones are stored now. Small pieces go into `pack`, which the caller
     /// must store before the content is used again.
-    pub async fn seal(&mut self, offset: u64, pack: &mut Vec<ByteBuf>) -> Result<Vec<Extent>, Error> {
+    pub(crate) async fn seal(&mut self, offset: u64, pack: &mut Vec<ByteBuf>) -> Result<Vec<Extent>, Error> {
         let indexes = self.index_of(offset)..self.segments.len();
         let mut packed = 0;
         for index in indexes.clone() {
@@ -452,7 +452,7 @@ impl Content {
 }
 
 /// Fills the buffer as far as the file goes, and returns how far that is.
-pub fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+pub(crate) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
     // Leaving the runtime's thread costs more than a read from the page cache.
     let mut filled =
         preadv2(file, &mut [IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT).unwrap_or(0);

@@ -10,12 +10,12 @@ use std::collections::HashMap;
 const INDEX: &[u8] = b"-shm";
 const LOG: &[u8] = b"-wal";
 
-pub fn is_index_name(name: &[u8]) -> bool {
+pub(crate) fn is_index_name(name: &[u8]) -> bool {
     name.ends_with(INDEX)
 }
 
 /// A lock on a byte that no program can name.
-pub fn guard(mount: u64, mode: LockMode) -> Lock {
+pub(super) fn guard(mount: u64, mode: LockMode) -> Lock {
     Lock { mount, owner: u64::MAX, pid: 0, family: LockFamily::Posix, mode, start: u64::MAX, end: u64::MAX }
 }
 
@@ -27,11 +27,11 @@ struct Files {
 
 /// The files with such names that a mount has looked up, by directory and database.
 #[derive(Default)]
-pub struct Databases(HashMap<(Ino, Vec<u8>), Files>);
+pub(crate) struct Databases(HashMap<(Ino, Vec<u8>), Files>);
 
 impl Databases {
     /// The name now stands for this file, or for none.
-    pub fn note(&mut self, parent: Ino, name: &[u8], ino: Option<Ino>) {
+    pub(super) fn note(&mut self, parent: Ino, name: &[u8], ino: Option<Ino>) {
         let Some(database) = name.strip_suffix(INDEX).or_else(|| name.strip_suffix(LOG)) else { return };
         let key = (parent, database.to_vec());
         let files = self.0.entry(key.clone()).or_default();
@@ -41,12 +41,12 @@ impl Databases {
         }
     }
 
-    pub fn is_index(&self, ino: Ino) -> bool {
+    pub(super) fn is_index(&self, ino: Ino) -> bool {
         self.0.values().any(|files| files.index == Some(ino))
     }
 
     /// `None` unless the file is a log.
-    pub fn index_of(&self, ino: Ino) -> Option<Ino> {
+    pub(super) fn index_of(&self, ino: Ino) -> Option<Ino> {
         self.0.values().find(|files| files.log == Some(ino))?.index
     }
 }

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 const RELOAD_AFTER: Duration = Duration::from_secs(1);
 
 /// What `stat` shows.
-pub struct Stat {
+pub(super) struct Stat {
     pub inode: Inode,
     pub size: u64,
     pub links: u32,
@@ -30,7 +30,7 @@ impl From<Described> for Stat {
     }
 }
 
-pub enum Position {
+pub(super) enum Position {
     At(u64),
     /// The end as it is at the commit, wherever other pods have moved it.
     End,
@@ -75,7 +75,7 @@ enum Life {
     Unlinked,
 }
 
-pub struct OpenFile {
+pub(super) struct OpenFile {
     client: Arc<Client>,
     /// As loaded or last committed, without its extents.
     committed: Stat,
@@ -95,7 +95,7 @@ pub struct OpenFile {
 }
 
 impl OpenFile {
-    pub fn unloaded(client: Arc<Client>, ino: Ino) -> Self {
+    pub(crate) fn unloaded(client: Arc<Client>, ino: Ino) -> Self {
         Self {
             content: Content::new(client.clone(), ino, Vec::new()),
             client,
@@ -111,13 +111,13 @@ impl OpenFile {
         }
     }
 
-    pub fn load_new(&mut self, inode: Inode) {
+    pub(crate) fn load_new(&mut self, inode: Inode) {
         self.load(Described { inode, links: 1 });
         self.life = Life::New;
     }
 
     /// Opens a file that has been removed since it was looked up.
-    pub fn load_removed(&mut self, last_seen: Described) {
+    pub(crate) fn load_removed(&mut self, last_seen: Described) {
         if self.loaded == Loaded::Never {
             self.load(last_seen);
         }
@@ -139,27 +139,27 @@ impl OpenFile {
         self.life = Life::Committed;
     }
 
-    pub fn set_links(&mut self, links: u32) {
+    pub(crate) fn set_links(&mut self, links: u32) {
         self.committed.links = links;
         if links == 0 {
             self.life = Life::Unlinked;
         }
     }
 
-    pub fn take_foreign_content(&mut self) -> bool {
+    pub(crate) fn take_foreign_content(&mut self) -> bool {
         std::mem::take(&mut self.has_foreign_content)
     }
 
-    pub fn has_changed_content(&self) -> bool {
+    pub(crate) fn has_changed_content(&self) -> bool {
         self.change != Change::None
     }
 
-    pub fn is_new(&self) -> bool {
+    pub(super) fn is_new(&self) -> bool {
         self.life == Life::New
     }
 
     /// The content of a new file that will be one small piece.
-    pub async fn new_small_content(&mut self) -> Result<Option<ByteBuf>, Error> {
+    pub(crate) async fn new_small_content(&mut self) -> Result<Option<ByteBuf>, Error> {
         let size = self.content.size();
         match self.is_new() && (INLINE_BYTES as u64 + 1..=SMALL_BYTES as u64).contains(&size) {
             true => Ok(Some(self.content.read(0, size as u32).await?.into())),
@@ -168,7 +168,7 @@ impl OpenFile {
     }
 
     /// Loads the newest committed state, unless the content has local changes. Pending attributes are kept.
-    pub async fn reload(&mut self, source: Source) -> Result<(), Error> {
+    pub(super) async fn reload(&mut self, source: Source) -> Result<(), Error> {
         if self.has_changed_content() || self.life == Life::Unlinked {
             return Ok(());
         }
@@ -180,7 +180,7 @@ impl OpenFile {
     }
 
     /// As [`OpenFile::reload`], for a file that stays usable when it has been removed.
-    pub async fn refresh(&mut self, source: Source) -> Result<(), Error> {
+    pub(crate) async fn refresh(&mut self, source: Source) -> Result<(), Error> {
         match self.reload(source).await {
             Err(Error::Stale) if self.loaded != Loaded::Never => self.set_links(0),
             reloaded => reloaded?,
@@ -192,7 +192,7 @@ impl OpenFile {
         if self.loaded == Loaded::Outdated { self.refresh(Source::Replica).await } else { Ok(()) }
     }
 
-    pub async fn stat(&mut self) -> Result<Stat, Error> {
+    pub(super) async fn stat(&mut self) -> Result<Stat, Error> {
         match self.loaded {
             Loaded::At(at) if at.elapsed() < RELOAD_AFTER => {}
             Loaded::Outdated => self.refresh(Source::Replica).await?,
@@ -203,14 +203,14 @@ impl OpenFile {
         Ok(Stat { inode, size: self.content.size(), links: self.committed.links })
     }
 
-    pub async fn read(&mut self, offset: u64, size: u32) -> Result<Vec<u8>, Error> {
+    pub(super) async fn read(&mut self, offset: u64, size: u32) -> Result<Vec<u8>, Error> {
         self.refresh_if_outdated().await?;
         let bytes = self.content.read(offset, size).await?;
         self.content.read_ahead(offset..offset + bytes.len() as u64);
         Ok(bytes)
     }
 
-    pub async fn write(&mut self, position: Position, bytes: &[u8]) -> Result<(), Error> {
+    pub(super) async fn write(&mut self, position: Position, bytes: &[u8]) -> Result<(), Error> {
         self.check_writable().await?;
         let offset = if let Position::At(offset) = position { offset } else { self.content.size() };
         let end = offset.saturating_add(bytes.len() as u64);
@@ -236,11 +236,11 @@ impl OpenFile {
         Ok(())
     }
 
-    pub fn note_mapping(&mut self) {
+    pub(crate) fn note_mapping(&mut self) {
         self.edits.is_mapped = true;
     }
 
-    pub async fn resize(&mut self, size: u64) -> Result<(), Error> {
+    pub(super) async fn resize(&mut self, size: u64) -> Result<(), Error> {
         self.check_writable().await?;
         if size > self.content.size() {
             self.reserve(size).await?;
@@ -255,13 +255,13 @@ impl OpenFile {
     }
 
     /// Makes the file at least this large.
-    pub async fn extend(&mut self, size: u64) -> Result<(), Error> {
+    pub(super) async fn extend(&mut self, size: u64) -> Result<(), Error> {
         self.check_writable().await?;
         if size > self.content.size() { self.resize(size).await } else { Ok(()) }
     }
 
     /// For a file opened with `O_TRUNC`: whatever is written replaces the whole content.
-    pub fn note_truncation(&mut self) {
+    pub(crate) fn note_truncation(&mut self) {
         self.edits.truncated = Some(0);
     }
 
@@ -275,7 +275,7 @@ impl OpenFile {
         Ok(())
     }
 
-    pub fn set_attributes(&mut self, attributes: Attributes) -> Result<(), Error> {
+    pub(crate) fn set_attributes(&mut self, attributes: Attributes) -> Result<(), Error> {
         self.check_intact()?;
         self.client.check_unblocked()?;
         self.attributes = attributes.over(&self.attributes);
@@ -283,7 +283,7 @@ impl OpenFile {
     }
 
     /// The operation that commits the changes, if there are any. See [`Content::seal`] for `pack`.
-    pub async fn prepare(&mut self, pack: &mut Vec<ByteBuf>) -> Result<Option<Operation>, Error> {
+    pub(super) async fn prepare(&mut self, pack: &mut Vec<ByteBuf>) -> Result<Option<Operation>, Error> {
         let ino = self.committed.inode.ino;
         let attributes = self.attributes.clone();
         Ok(Some(match self.change {
@@ -309,7 +309,7 @@ impl OpenFile {
     }
 
     /// The pieces of the operation that no record names yet.
-    pub fn new_pieces(&self, operation: &Operation) -> Vec<Hash> {
+    pub(crate) fn new_pieces(&self, operation: &Operation) -> Vec<Hash> {
         pieces_of(operation.extents())
             .map(|(hash, _)| hash)
             .filter(|hash| self.content.new.contains(hash))
@@ -317,7 +317,7 @@ impl OpenFile {
     }
 
     /// The prepared operation has been committed.
-    pub fn finish(&mut self, operation: &Operation) {
+    pub(super) fn finish(&mut self, operation: &Operation) {
         match operation {
             Operation::Replace { extents, .. } => self.base = fingerprint(extents),
             Operation::File(FileOp::Append { .. }) => self.loaded = Loaded::Outdated,
@@ -334,7 +334,7 @@ impl OpenFile {
     }
 
     /// Another pod has committed first: makes the local changes again, on its version.
-    pub async fn rebase(&mut self) -> Result<(), Error> {
+    pub(crate) async fn rebase(&mut self) -> Result<(), Error> {
         let ino = self.committed.inode.ino;
         let newest = self.client.describe(ino, Source::Replica).await?.inode;
         let base = fingerprint(&newest.extents);
@@ -374,11 +374,11 @@ impl OpenFile {
         self.refresh_if_outdated().await
     }
 
-    pub fn check_intact(&self) -> Result<(), Error> {
+    pub(crate) fn check_intact(&self) -> Result<(), Error> {
         if let Change::Failed(error) = &self.change { Err(error.clone()) } else { Ok(()) }
     }
 
-    pub fn fail(&mut self, error: Error) -> Error {
+    pub(super) fn fail(&mut self, error: Error) -> Error {
         self.change = Change::Failed(error.clone());
         self.client.fail(error)
     }

@@ -8,29 +8,29 @@ use std::sync::{Arc, Mutex};
 
 /// It can be read while a file's own lock is held, as it is by a write that waits for room.
 #[derive(Default)]
-pub struct InUse {
+pub(super) struct InUse {
     by_version: Mutex<HashMap<u64, Vec<Hash>>>,
     versions: AtomicU64,
 }
 
 impl InUse {
-    pub fn add_version(self: &Arc<Self>) -> Version {
+    pub(crate) fn add_version(self: &Arc<Self>) -> Version {
         Version { all: self.clone(), id: self.versions.fetch_add(1, Ordering::Relaxed) }
     }
 
-    pub fn among(&self, hashes: &HashSet<Hash>) -> Vec<Hash> {
+    pub(crate) fn among(&self, hashes: &HashSet<Hash>) -> Vec<Hash> {
         locked(&self.by_version).values().flatten().filter(|hash| hashes.contains(hash)).copied().collect()
     }
 }
 
 /// One version of a file. Its pieces are in use until it is dropped.
-pub struct Version {
+pub(super) struct Version {
     all: Arc<InUse>,
     id: u64,
 }
 
 impl Version {
-    pub fn set(&self, hashes: Vec<Hash>) {
+    pub(super) fn set(&self, hashes: Vec<Hash>) {
         locked(&self.all.by_version).insert(self.id, hashes);
     }
 }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 const REPEATED_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
-pub struct Inodes {
+pub(crate) struct Inodes {
     /// With the number of lookups that the kernel has not forgotten.
     known: HashMap<Ino, (u64, Described)>,
     /// Those of `known` whose last lookup was by the name of a ROOT file.
@@ -23,20 +23,20 @@ pub struct Inodes {
 }
 
 impl Inodes {
-    pub fn looked_up(&mut self, described: Described) {
+    pub(super) fn looked_up(&mut self, described: Described) {
         let lookups = self.known.get(&described.inode.ino).map_or(0, |(lookups, _)| *lookups);
         self.known.insert(described.inode.ino, (lookups + 1, described));
     }
 
-    pub fn note_name(&mut self, ino: Ino, name: &[u8]) {
+    pub(super) fn note_name(&mut self, ino: Ino, name: &[u8]) {
         _ = if is_root_file(name) { self.root_files.insert(ino) } else { self.root_files.remove(&ino) };
     }
 
-    pub fn is_root_file(&self, ino: Ino) -> bool {
+    pub(super) fn is_root_file(&self, ino: Ino) -> bool {
         self.root_files.contains(&ino)
     }
 
-    pub fn forget(&mut self, ino: Ino, count: u64) {
+    pub(super) fn forget(&mut self, ino: Ino, count: u64) {
         match self.known.get_mut(&ino) {
             Some((lookups, _)) if *lookups > count => *lookups -= count,
             _ => {
@@ -47,19 +47,19 @@ impl Inodes {
     }
 
     /// As of its last lookup.
-    pub fn last_seen(&self, ino: Ino) -> Option<Described> {
+    pub(super) fn last_seen(&self, ino: Ino) -> Option<Described> {
         self.known.get(&ino).map(|(_, described)| described.clone())
     }
 
     /// Notes that a thread has used a removed inode. Returns `false` if ESTALE has not helped it before.
-    pub fn refuse(&mut self, pid: u32, ino: Ino) -> bool {
+    pub(super) fn refuse(&mut self, pid: u32, ino: Ino) -> bool {
         self.refused.retain(|_, (_, at)| at.elapsed() < REPEATED_WITHIN);
         self.refused.insert(pid, (ino, Instant::now())).is_none_or(|(earlier, _)| earlier != ino)
     }
 
     /// Whether the thread is repeating a call. Its lookups were then made after that call began, so what they found is
     /// no older than the call.
-    pub fn take_repeat(&mut self, pid: u32) -> bool {
+    pub(super) fn take_repeat(&mut self, pid: u32) -> bool {
         self.refused.remove(&pid).is_some_and(|(_, at)| at.elapsed() < REPEATED_WITHIN)
     }
 }

@@ -21,7 +21,7 @@ fn split_floor(file_size: u64) -> u64 {
 
 /// The offsets at which to split a changed extent. It is halved until each part is small, unchanged, or changed in a
 /// quarter of its bytes.
-pub fn cuts(extent: Range<u64>, written: &Ranges, file_size: u64) -> Vec<u64> {
+pub(super) fn cuts(extent: Range<u64>, written: &Ranges, file_size: u64) -> Vec<u64> {
     let size = extent.end - extent.start;
     let changed = written.bytes_within(extent.clone());
     if size <= split_floor(file_size) || changed == 0 || changed >= size / 4 {
@@ -37,7 +37,7 @@ pub fn cuts(extent: Range<u64>, written: &Ranges, file_size: u64) -> Vec<u64> {
 }
 
 /// The indexes of extents that should become one, given the bytes written since the file had the size `before`.
-pub fn join(sizes: &[u32], written: &Ranges, before: u64) -> Option<Range<usize>> {
+pub(super) fn join(sizes: &[u32], written: &Ranges, before: u64) -> Option<Range<usize>> {
     let bytes = |sizes: &[u32]| sizes.iter().copied().map(u64::from).sum::<u64>();
     // In a file that is being overwritten, larger extents would be split again.
     let is_overwritten = written.within(0..before).next().is_some();

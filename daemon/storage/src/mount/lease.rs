@@ -7,12 +7,12 @@ use gaggle_sched::storage::{Ino, Inode};
 use std::time::{Duration, Instant};
 
 /// Other pods wait about this long for the directory.
-pub const USED_FOR: Duration = Duration::from_millis(200);
+pub(crate) const USED_FOR: Duration = Duration::from_millis(200);
 /// So many files, each soon after the last, show that more will follow.
 const STREAK: usize = 4;
 
 #[derive(Default)]
-pub struct Lease {
+pub(super) struct Lease {
     /// Its ID, its directory, and when it was asked for.
     held: Option<(u64, Inode, Instant)>,
     /// The directory of the last creations, their number, and the time of the last.
@@ -21,20 +21,20 @@ pub struct Lease {
 
 impl Lease {
     /// The directory, if it is leased.
-    pub fn on(&self, directory: Ino, now: Instant) -> Option<&Inode> {
+    pub(super) fn on(&self, directory: Ino, now: Instant) -> Option<&Inode> {
         let (_, inode, asked) = self.held.as_ref()?;
         (inode.ino == directory && now < *asked + USED_FOR).then_some(inode)
     }
 
     /// Gives a leased directory the time of a new file, as its commit will.
-    pub fn touch(&mut self, directory: Ino, mtime_ns: i64) {
+    pub(super) fn touch(&mut self, directory: Ino, mtime_ns: i64) {
         if let Some((_, inode, _)) = self.held.as_mut().filter(|(_, inode, _)| inode.ino == directory) {
             inode.mtime_ns = mtime_ns;
         }
     }
 
     /// Notes a creation. Returns whether a lease would be worthwhile.
-    pub fn note_creation(&mut self, directory: Ino, now: Instant) -> bool {
+    pub(crate) fn note_creation(&mut self, directory: Ino, now: Instant) -> bool {
         let earlier = self.streak.filter(|(last, _, at)| *last == directory && now < *at + USED_FOR);
         let count = earlier.map_or(0, |(_, count, _)| count) + 1;
         self.streak = Some((directory, count, now));
@@ -42,17 +42,17 @@ impl Lease {
     }
 
     /// Returns the ID of the lease that this one replaces.
-    pub fn begin(&mut self, id: u64, directory: Inode, asked: Instant) -> Option<u64> {
+    pub(super) fn begin(&mut self, id: u64, directory: Inode, asked: Instant) -> Option<u64> {
         self.held.replace((id, directory, asked)).map(|(id, ..)| id)
     }
 
     /// Returns whether the lease with this ID was still held.
-    pub fn expire(&mut self, id: u64) -> bool {
+    pub(crate) fn expire(&mut self, id: u64) -> bool {
         self.held.take_if(|(held, ..)| *held == id).is_some()
     }
 
     /// Another kind of change ends the streak. Returns the ID of the lease, if one was held.
-    pub fn interrupt(&mut self) -> Option<u64> {
+    pub(super) fn interrupt(&mut self) -> Option<u64> {
         std::mem::take(self).held.map(|(id, ..)| id)
     }
 }

@@ -24,7 +24,7 @@ const RETRY_GUARD_AFTER: Duration = Duration::from_millis(100);
 /// An owner's locks of one family on one file.
 type Holder = (Ino, LockFamily, u64);
 
-pub enum Attempt {
+pub(super) enum Attempt {
     Done,
     /// A process of this pod holds a conflicting lock.
     HeldHere,
@@ -33,7 +33,7 @@ pub enum Attempt {
     Guarded,
 }
 
-pub struct Locks {
+pub(crate) struct Locks {
     volume: Arc<Volume>,
     /// The locks of this mount. Held throughout a change, which keeps changes in the order of their requests.
     held: tokio::sync::Mutex<HashMap<Ino, LockTable>>,
@@ -47,7 +47,7 @@ pub struct Locks {
 }
 
 impl Locks {
-    pub fn new(volume: Arc<Volume>) -> Self {
+    pub(super) fn new(volume: Arc<Volume>) -> Self {
         Self {
             volume,
             held: tokio::sync::Mutex::default(),
@@ -60,7 +60,7 @@ impl Locks {
     }
 
     /// A lock that prevents this one.
-    pub async fn conflict(&self, ino: Ino, lock: Lock) -> Result<Option<Lock>, Error> {
+    pub(super) async fn conflict(&self, ino: Ino, lock: Lock) -> Result<Option<Lock>, Error> {
         if let Some(local) = self.held.lock().await.get(&ino).and_then(|table| table.conflict(&lock)) {
             return Ok(Some(local));
         }
@@ -70,7 +70,7 @@ impl Locks {
     }
 
     /// Takes, changes or releases a lock, without waiting for other holders.
-    pub async fn attempt(&self, ino: Ino, handle: u64, lock: Lock) -> Result<Attempt, Error> {
+    pub(super) async fn attempt(&self, ino: Ino, handle: u64, lock: Lock) -> Result<Attempt, Error> {
         let holder = (ino, lock.family, lock.owner);
         // Also before waiting, so that a process that is killed meanwhile releases what it then gets.
         locked(&self.holders).insert(holder, handle);
@@ -143,7 +143,7 @@ impl Locks {
     }
 
     /// Fails if the file is the log of a database that this pod and another have open.
-    pub async fn check_write(&self, ino: Ino) -> Result<(), Error> {
+    pub(super) async fn check_write(&self, ino: Ino) -> Result<(), Error> {
         let Some(index) = locked(&self.databases).index_of(ino) else { return Ok(()) };
         let is_shared = || locked(&self.guards).get(&index) == Some(&LockMode::Shared);
         let began = Instant::now();
@@ -163,7 +163,7 @@ impl Locks {
     }
 
     /// Returns when another attempt is worthwhile. The future may be dropped.
-    pub async fn wait(&self, ino: Ino, lock: Lock, after: Attempt) -> Result<(), Error> {
+    pub(super) async fn wait(&self, ino: Ino, lock: Lock, after: Attempt) -> Result<(), Error> {
         if matches!(after, Attempt::HeldHere) {
             tokio::time::sleep(RETRY_LOCAL_AFTER).await;
         }
@@ -190,12 +190,12 @@ impl Locks {
     }
 
     /// A process has closed a descriptor of the file.
-    pub async fn release_of_process(&self, ino: Ino, owner: u64) -> Result<(), Error> {
+    pub(super) async fn release_of_process(&self, ino: Ino, owner: u64) -> Result<(), Error> {
         self.release(|holder, _| *holder == (ino, LockFamily::Posix, owner)).await
     }
 
     /// The last descriptor of an open file has been closed.
-    pub async fn release_of_handle(&self, handle: u64) -> Result<(), Error> {
+    pub(super) async fn release_of_handle(&self, handle: u64) -> Result<(), Error> {
         self.release(|_, used| used == handle).await
     }
 

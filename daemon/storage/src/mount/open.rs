@@ -11,21 +11,21 @@ use std::sync::{Arc, Mutex, Weak};
 use tokio::task::JoinHandle;
 
 /// A file's whole content, which is being stored ahead of its commit.
-pub struct EarlyStore {
+pub(super) struct EarlyStore {
     pub bytes: ByteBuf,
     pub stored: JoinHandle<Result<(), Error>>,
 }
 
 /// Shared by all handles of a file and its entries in the outbox.
-pub struct SharedFile {
+pub(super) struct SharedFile {
     pub ino: Ino,
     /// The outbox locks this to commit the file, so whoever holds it must not wait for the outbox.
     pub state: Arc<tokio::sync::Mutex<OpenFile>>,
     /// It has changes that no entry in the outbox covers.
-    pub is_changed: AtomicBool,
+    pub(crate) is_changed: AtomicBool,
     /// The positions in the outbox of its creation and of its last commit.
-    pub created_at: AtomicU64,
-    pub queued_at: AtomicU64,
+    pub(crate) created_at: AtomicU64,
+    pub(crate) queued_at: AtomicU64,
     pub early: Mutex<Option<EarlyStore>>,
     files: Arc<OpenFiles>,
 }
@@ -40,22 +40,22 @@ impl Drop for SharedFile {
 }
 
 #[derive(Default)]
-pub struct OpenFiles {
+pub(super) struct OpenFiles {
     by_ino: Mutex<HashMap<Ino, Weak<SharedFile>>>,
     /// The files whose creation is in the outbox, by directory and name.
-    pub reserved: Mutex<HashMap<(Ino, Name), Ino>>,
+    pub(crate) reserved: Mutex<HashMap<(Ino, Name), Ino>>,
 }
 
 impl OpenFiles {
-    pub fn get(&self, ino: Ino) -> Option<Arc<SharedFile>> {
+    pub(super) fn get(&self, ino: Ino) -> Option<Arc<SharedFile>> {
         locked(&self.by_ino).get(&ino)?.upgrade()
     }
 
-    pub fn all(&self) -> Vec<Arc<SharedFile>> {
+    pub(super) fn all(&self) -> Vec<Arc<SharedFile>> {
         locked(&self.by_ino).values().filter_map(Weak::upgrade).collect()
     }
 
-    pub fn get_or_add(self: &Arc<Self>, client: &Arc<Client>, ino: Ino) -> Arc<SharedFile> {
+    pub(crate) fn get_or_add(self: &Arc<Self>, client: &Arc<Client>, ino: Ino) -> Arc<SharedFile> {
         let mut by_ino = locked(&self.by_ino);
         by_ino.get(&ino).and_then(Weak::upgrade).unwrap_or_else(|| {
             let file = Arc::new(SharedFile {

@@ -29,7 +29,7 @@ const PARALLEL: usize = 8;
 const PACK_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Urgency {
+pub(crate) enum Urgency {
     /// Someone waits for the outcome.
     Now,
     Soon,
@@ -52,7 +52,7 @@ struct Queued {
     entry: Entry,
 }
 
-pub struct Outbox {
+pub(crate) struct Outbox {
     /// With the position of the last entry.
     queue: Mutex<(mpsc::UnboundedSender<Queued>, u64)>,
     entering: Mutex<()>,
@@ -61,7 +61,7 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    pub fn start(client: Arc<Client>, files: Arc<OpenFiles>) -> Self {
+    pub(super) fn start(client: Arc<Client>, files: Arc<OpenFiles>) -> Self {
         let (queue, queued) = mpsc::unbounded_channel();
         let (report, done) = watch::channel(0);
         tokio::spawn(Committer { client, files, done: report }.run(queued));
@@ -90,34 +90,34 @@ impl Outbox {
     }
 
     /// Waits for all entries so far.
-    pub async fn flush(&self) -> Result<(), Error> {
+    pub(super) async fn flush(&self) -> Result<(), Error> {
         let last = locked(&self.queue).1;
         if self.is_pending(last) { self.wait(self.push(Entry::Barrier, Urgency::Now)).await } else { Ok(()) }
     }
 
-    pub async fn run(&self, operation: Operation) -> Result<(), Rejection> {
+    pub(super) async fn run(&self, operation: Operation) -> Result<(), Rejection> {
         let (answer, outcome) = oneshot::channel();
         self.push(Entry::Operation(operation, answer), Urgency::Now);
         outcome.await.map_err(|_| stopped())?
     }
 
     /// For an operation whose outcome does not matter.
-    pub fn post(&self, operation: Operation) {
+    pub(super) fn post(&self, operation: Operation) {
         self.push(Entry::Operation(operation, oneshot::channel().0), Urgency::Soon);
     }
 
-    pub fn create(&self, file: Arc<SharedFile>, parent: Ino, name: Name, inode: Inode) {
+    pub(super) fn create(&self, file: Arc<SharedFile>, parent: Ino, name: Name, inode: Inode) {
         self.push(Entry::Creation(file, parent, name, inode), Urgency::Soon);
     }
 
     /// Enters the file's changes, if it has any. Returns their position.
-    pub fn enter(&self, file: &Arc<SharedFile>, urgency: Urgency) -> Option<u64> {
+    pub(super) fn enter(&self, file: &Arc<SharedFile>, urgency: Urgency) -> Option<u64> {
         // In one step, or a concurrent `close` could find the changes neither marked nor entered.
         let _entering = locked(&self.entering);
         file.is_changed.swap(false, SeqCst).then(|| self.push(Entry::File(file.clone()), urgency))
     }
 
-    pub async fn commit(&self, file: &Arc<SharedFile>) -> Result<(), Error> {
+    pub(super) async fn commit(&self, file: &Arc<SharedFile>) -> Result<(), Error> {
         match self.enter(file, Urgency::Now) {
             Some(position) => self.wait(position).await?,
             None if self.is_pending(file.created_at.load(SeqCst).max(file.queued_at.load(SeqCst))) => {
@@ -129,7 +129,7 @@ impl Outbox {
     }
 
     /// Commits the file in the background.
-    pub async fn commit_soon(&self, file: &Arc<SharedFile>) -> Result<(), Error> {
+    pub(super) async fn commit_soon(&self, file: &Arc<SharedFile>) -> Result<(), Error> {
         match self.enter(file, Urgency::Soon) {
             Some(position) => self.wait(position.saturating_sub(MAX_BACKLOG)).await,
             None => Ok(()),
@@ -137,7 +137,7 @@ impl Outbox {
     }
 
     /// Has the file committed before the next change of the mount.
-    pub fn commit_with_next(&self, file: &Arc<SharedFile>) {
+    pub(super) fn commit_with_next(&self, file: &Arc<SharedFile>) {
         if !self.is_pending(file.queued_at.load(SeqCst)) {
             // It stays changed, so that its release commits it if nothing else does.
             self.push(Entry::File(file.clone()), Urgency::WithNext);
@@ -145,7 +145,7 @@ impl Outbox {
     }
 
     /// To be called before a file is changed. Its waiting entry would take the change along, ahead of later entries.
-    pub async fn make_way(&self, file: &SharedFile) -> Result<(), Error> {
+    pub(super) async fn make_way(&self, file: &SharedFile) -> Result<(), Error> {
         let position = file.queued_at.load(SeqCst);
         let is_last = position == locked(&self.queue).1;
         if self.is_pending(position) && !is_last { self.flush().await } else { Ok(()) }

@@ -15,26 +15,26 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub const DAEMON_SOCKET: &str = "daemon-1.sock";
-pub const MOUNTS_SOCKET: &str = "mounts-1.sock";
+pub(crate) const DAEMON_SOCKET: &str = "daemon-1.sock";
+pub(crate) const MOUNTS_SOCKET: &str = "mounts-1.sock";
 /// The directory of mount points, `<pod uid>/<volume handle>`.
-pub const MOUNTS: &str = "mounts";
+pub(crate) const MOUNTS: &str = "mounts";
 /// The directory of uncommitted data.
-pub const SCRATCH: &str = "scratch";
+pub(crate) const SCRATCH: &str = "scratch";
 /// Directory entries per answer.
-pub const PAGE: usize = 4096;
+pub(super) const PAGE: usize = 4096;
 
-pub fn pod_dir(dir: &Path, uid: &str) -> PathBuf {
+pub(crate) fn pod_dir(dir: &Path, uid: &str) -> PathBuf {
     dir.join(MOUNTS).join(uid)
 }
 
-pub fn pod_key(pod: &PodRef) -> Key {
+pub(crate) fn pod_key(pod: &PodRef) -> Key {
     Key::of::<Pod>(&pod.namespace, &pod.name)
 }
 
 /// From the daemon to the mount process. Every answer is a `Result<_, Error>`.
 #[derive(Serialize, Deserialize)]
-pub enum Command {
+pub(super) enum Command {
     Mount {
         pod: PodRef,
         volume: String,
@@ -63,7 +63,7 @@ pub enum Command {
 
 /// From a mount to the daemon. Every call may be repeated, and is answered with a `Result<_, Error>`.
 #[derive(Serialize, Deserialize)]
-pub struct Call {
+pub(crate) struct Call {
     pub pod: Key,
     pub volume: String,
     pub query: Query,
@@ -71,29 +71,29 @@ pub struct Call {
 
 /// An inode and the number of its names.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Described {
+pub(super) struct Described {
     pub inode: Inode,
     pub links: u32,
 }
 
 #[derive(Serialize, Deserialize)]
-pub struct Reserved {
+pub(crate) struct Reserved {
     pub directory: Inode,
     pub is_leased: bool,
 }
 
 /// The volume's bytes, and the cluster's files.
 #[derive(Serialize, Deserialize)]
-pub struct Space {
+pub(super) struct Space {
     pub capacity: u64,
-    pub free_bytes: u64,
+    pub(crate) free_bytes: u64,
     pub files: u64,
-    pub max_files: u64,
+    pub(crate) max_files: u64,
 }
 
 /// How current an answer must be.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Source {
+pub(super) enum Source {
     /// It has all that this mount has committed or seen. What it lacks is asked of the leader.
     Replica,
     /// The replica alone, for a leased directory.
@@ -102,7 +102,7 @@ pub enum Source {
 }
 
 #[derive(Serialize, Deserialize)]
-pub enum Location {
+pub(super) enum Location {
     Found(Located),
     /// The pod waits for one of these nodes, which are off. Ask again.
     Awaited(Vec<String>),
@@ -110,7 +110,7 @@ pub enum Location {
 
 /// What a pod's owner should know.
 #[derive(Serialize, Deserialize)]
-pub enum Notice {
+pub(super) enum Notice {
     /// A file was truncated and rewritten while another pod changed it.
     Overwritten(Ino),
     /// The mount accepts no more changes, for this reason.
@@ -128,7 +128,7 @@ pub enum Notice {
 }
 
 #[derive(Serialize, Deserialize)]
-pub enum Query {
+pub(super) enum Query {
     /// Answered with [`Described`].
     Find(Ino, Name, Source),
     /// Answered with [`Described`].

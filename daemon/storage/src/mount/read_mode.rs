@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const SMALL_FILE_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReadMode {
+pub(super) enum ReadMode {
     Cached,
     /// The mount gets each read as the program makes it.
     Direct,
@@ -19,14 +19,14 @@ pub enum ReadMode {
 
 impl ReadMode {
     /// The file's `st_blksize`.
-    pub fn block_bytes(self) -> u32 {
+    pub(crate) fn block_bytes(self) -> u32 {
         match self {
             Self::Cached => 128 << 10,
             Self::Direct => 4 << 10,
         }
     }
 
-    pub fn open_flags(self) -> FopenFlags {
+    pub(crate) fn open_flags(self) -> FopenFlags {
         match self {
             Self::Cached => FopenFlags::empty(),
             Self::Direct => FopenFlags::FOPEN_DIRECT_IO,
@@ -34,24 +34,24 @@ impl ReadMode {
     }
 }
 
-pub fn is_root_file(name: &[u8]) -> bool {
+pub(crate) fn is_root_file(name: &[u8]) -> bool {
     name.ends_with(b".root")
 }
 
 /// What a mount's kernel allows.
 #[derive(Default)]
-pub struct ReadModes {
+pub(crate) struct ReadModes {
     can_map_direct: AtomicBool,
 }
 
 impl ReadModes {
     /// Asks the kernel to allow memory maps of files that bypass the page cache. Linux can from 6.6 on.
-    pub fn negotiate(&self, config: &mut KernelConfig) {
+    pub(super) fn negotiate(&self, config: &mut KernelConfig) {
         let is_allowed = config.add_capabilities(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP).is_ok();
         self.can_map_direct.store(is_allowed, Ordering::Relaxed);
     }
 
-    pub fn choose(&self, is_root_file: bool, size: u64) -> ReadMode {
+    pub(super) fn choose(&self, is_root_file: bool, size: u64) -> ReadMode {
         let is_direct =
             is_root_file && size > SMALL_FILE_BYTES && self.can_map_direct.load(Ordering::Relaxed);
         if is_direct { ReadMode::Direct } else { ReadMode::Cached }

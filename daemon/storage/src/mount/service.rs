@@ -34,7 +34,7 @@ const REPORT_OFFLINE_AFTER: Duration = Duration::from_secs(3);
 const OTHER_RELEASE: &str =
     "this node's mount process is of another release; replace all its pods with shared volumes";
 
-pub async fn serve(storage: Arc<Storage>, mut stream: Stream) -> io::Result<()> {
+pub(super) async fn serve(storage: Arc<Storage>, mut stream: Stream) -> io::Result<()> {
     loop {
         let Call { pod, volume, query } = match read_frame(&mut stream, FRAME_BYTES).await {
             // Without an answer, the mount would repeat the call for ever.

@@ -17,16 +17,16 @@ use tokio::net::{UnixListener, UnixStream};
 
 const MAX_IDLE_CONNECTIONS: usize = 16;
 
-pub type Stream = BufReader<UnixStream>;
+pub(super) type Stream = BufReader<UnixStream>;
 
-pub struct Socket {
+pub(super) struct Socket {
     dir: File,
     name: &'static str,
     idle: Mutex<Vec<Stream>>,
 }
 
 impl Socket {
-    pub fn new(dir: &Path, name: &'static str) -> io::Result<Self> {
+    pub(super) fn new(dir: &Path, name: &'static str) -> io::Result<Self> {
         Ok(Self { dir: File::open(dir)?, name, idle: Mutex::default() })
     }
 
@@ -36,7 +36,7 @@ impl Socket {
     }
 
     /// Passes each connection to `serve`. The caller holds a lock that makes it the only listener.
-    pub fn listen<F>(&self, serve: impl Fn(Stream) -> F + Send + 'static) -> io::Result<()>
+    pub(super) fn listen<F>(&self, serve: impl Fn(Stream) -> F + Send + 'static) -> io::Result<()>
     where
         F: Future<Output = io::Result<()>> + Send + 'static,
     {
@@ -57,7 +57,7 @@ impl Socket {
         Ok(())
     }
 
-    pub async fn call<T: DeserializeOwned>(&self, request: &(impl Serialize + Sync)) -> io::Result<T> {
+    pub(super) async fn call<T: DeserializeOwned>(&self, request: &(impl Serialize + Sync)) -> io::Result<T> {
         let idle = locked(&self.idle).pop();
         let mut stream = match idle {
             Some(stream) => stream,

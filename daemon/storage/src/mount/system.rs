@@ -29,7 +29,7 @@ pub fn check_support() -> Result<(), String> {
 }
 
 /// The names in a directory, which need not exist.
-pub fn names_in(dir: &Path) -> io::Result<Vec<String>> {
+pub(super) fn names_in(dir: &Path) -> io::Result<Vec<String>> {
     match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         entries => entries?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
@@ -37,12 +37,12 @@ pub fn names_in(dir: &Path) -> io::Result<Vec<String>> {
 }
 
 /// Whether a FUSE mount whose process has ended is still here. The kernel never answers `statfs` from a cache.
-pub fn is_dead_mount(point: &Path) -> bool {
+pub(crate) fn is_dead_mount(point: &Path) -> bool {
     matches!(nix::sys::statvfs::statvfs(point), Err(Errno::ENOTCONN))
 }
 
 /// Detaches whatever is mounted here and removes the directory. A failure to unmount shows in the removal.
-pub fn remove_mount_point(point: &Path) -> io::Result<()> {
+pub(crate) fn remove_mount_point(point: &Path) -> io::Result<()> {
     if umount2(point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) == Err(Errno::EPERM) {
         Command::new(HELPER).args(["-u", "-z", "--"]).arg(point).stderr(Stdio::null()).status()?;
     }

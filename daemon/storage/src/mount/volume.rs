@@ -21,25 +21,25 @@ use tokio::sync::OnceCell;
 /// program on the host.
 const RELEASED_WITHIN: Duration = Duration::from_secs(10);
 
-pub type Listing = Vec<(Name, Ino, Kind)>;
+pub(super) type Listing = Vec<(Name, Ino, Kind)>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Access {
+pub(super) enum Access {
     Read,
     Write,
 }
 
 #[derive(Clone)]
-pub struct Handle {
+pub(super) struct Handle {
     pub file: Arc<SharedFile>,
     pub access: Access,
 }
 
-pub struct Volume {
+pub(super) struct Volume {
     pub client: Arc<Client>,
-    pub outbox: Outbox,
+    pub(crate) outbox: Outbox,
     pub files: Arc<OpenFiles>,
-    pub inodes: Mutex<Inodes>,
+    pub(crate) inodes: Mutex<Inodes>,
     handles: Mutex<HashMap<u64, Handle>>,
     durability: OnceCell<Durability>,
     /// Held while a creation under the lease enters the outbox, which puts it before the lease's end.
@@ -47,7 +47,7 @@ pub struct Volume {
 }
 
 impl Volume {
-    pub fn start(client: Client, commit_every: Duration) -> Arc<Self> {
+    pub(super) fn start(client: Client, commit_every: Duration) -> Arc<Self> {
         let client = Arc::new(client);
         let files = Arc::new(OpenFiles::default());
         let volume = Arc::new(Self {
@@ -73,14 +73,14 @@ impl Volume {
     }
 
     /// Puts the changes of all files into the outbox.
-    pub fn enter_all(&self, urgency: Urgency) {
+    pub(crate) fn enter_all(&self, urgency: Urgency) {
         for file in self.files.all() {
             self.outbox.enter(&file, urgency);
         }
     }
 
     /// Called when the pod's containers have ended. Succeeds if all that they wrote is in the cluster's state.
-    pub async fn drain(&self) -> Result<(), Error> {
+    pub(super) async fn drain(&self) -> Result<(), Error> {
         let since = Instant::now();
         while !locked(&self.handles).is_empty() && since.elapsed() < RELEASED_WITHIN {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -93,7 +93,7 @@ impl Volume {
         self.client.check_intact()
     }
 
-    pub async fn commit(&self, op: FileOp) -> Result<(), Error> {
+    pub(super) async fn commit(&self, op: FileOp) -> Result<(), Error> {
         Ok(self.run(Operation::File(op)).await?)
     }
 
@@ -105,17 +105,17 @@ impl Volume {
         self.outbox.run(operation).await
     }
 
-    pub fn add_handle(&self, file: Arc<SharedFile>, access: Access) -> u64 {
+    pub(crate) fn add_handle(&self, file: Arc<SharedFile>, access: Access) -> u64 {
         let number = rand::random();
         locked(&self.handles).insert(number, Handle { file, access });
         number
     }
 
-    pub fn handle(&self, number: u64) -> Result<Handle, Error> {
+    pub(super) fn handle(&self, number: u64) -> Result<Handle, Error> {
         locked(&self.handles).get(&number).cloned().ok_or_else(|| Error::Io("the file is not open".into()))
     }
 
-    pub fn remove_handle(&self, number: u64) {
+    pub(crate) fn remove_handle(&self, number: u64) {
         locked(&self.handles).remove(&number);
     }
 
@@ -124,7 +124,11 @@ impl Volume {
     }
 
     /// With `accept_removed`, a file that has been removed since its lookup is opened as it was then.
-    pub async fn open(&self, ino: Ino, accept_removed: bool) -> Result<(Arc<SharedFile>, Stat), Error> {
+    pub(super) async fn open(
+        &self,
+        ino: Ino,
+        accept_removed: bool,
+    ) -> Result<(Arc<SharedFile>, Stat), Error> {
         let file = self.files.get_or_add(&self.client, ino);
         let mut state = file.state.lock().await;
         match state.reload(Source::Leader).await {
@@ -139,7 +143,7 @@ impl Volume {
     }
 
     /// Creates a regular file. Its creation is committed with its content, or shortly.
-    pub async fn create_and_open(
+    pub(crate) async fn create_and_open(
         self: &Arc<Self>,
         parent: Ino,
         name: Name,
@@ -182,7 +186,7 @@ impl Volume {
         });
     }
 
-    pub async fn create(&self, parent: Ino, name: Name, inode: Inode) -> Result<Described, Error> {
+    pub(super) async fn create(&self, parent: Ino, name: Name, inode: Inode) -> Result<Described, Error> {
         self.commit(FileOp::Create { parent, name, inode: inode.clone() }).await?;
         match self.client.describe(inode.ino, Source::Replica).await {
             Err(Error::Stale) => Ok(Described { inode, links: 1 }),
@@ -191,7 +195,7 @@ impl Volume {
     }
 
     /// Runs a change of an open file's content or attributes.
-    pub async fn edit<T>(
+    pub(super) async fn edit<T>(
         &self,
         file: &SharedFile,
         change: impl AsyncFnOnce(&mut OpenFile) -> Result<T, Error>,
@@ -201,7 +205,7 @@ impl Volume {
     }
 
     /// As [`Volume::edit`], for a change that has no place in the order of operations.
-    pub async fn edit_at_once<T>(
+    pub(crate) async fn edit_at_once<T>(
         file: &SharedFile,
         change: impl AsyncFnOnce(&mut OpenFile) -> Result<T, Error>,
     ) -> Result<T, Error> {
@@ -216,7 +220,7 @@ impl Volume {
     }
 
     /// Commits a file as `close` does.
-    pub async fn close(&self, file: &Arc<SharedFile>) -> Result<(), Error> {
+    pub(super) async fn close(&self, file: &Arc<SharedFile>) -> Result<(), Error> {
         match self.durability().await? {
             Durability::Close => self.outbox.commit(file).await,
             Durability::Fsync => {
@@ -245,7 +249,7 @@ impl Volume {
     }
 
     /// Returns the committed inode, and what the pod sees of it.
-    pub async fn lookup(&self, parent: Ino, name: Name) -> Result<(Described, Stat), Error> {
+    pub(crate) async fn lookup(&self, parent: Ino, name: Name) -> Result<(Described, Stat), Error> {
         if let Some(file) = self.reserved(parent, &name) {
             let stat = file.state.lock().await.stat().await?;
             return Ok((Described { inode: stat.inode.clone(), links: 1 }, stat));
@@ -270,7 +274,7 @@ impl Volume {
     }
 
     /// A removed inode is shown as it was last seen.
-    pub async fn stat(&self, ino: Ino) -> Result<Stat, Error> {
+    pub(super) async fn stat(&self, ino: Ino) -> Result<Stat, Error> {
         // The kernel asks for a directory's attributes after each creation in it.
         if let Some(inode) = locked(&self.lease).on(ino, Instant::now()).cloned() {
             return Ok(Described { inode, links: 1 }.into());
@@ -286,7 +290,7 @@ impl Volume {
     }
 
     /// Changes the size or attributes. `writer` is the open file on which that was asked.
-    pub async fn set_attributes(
+    pub(crate) async fn set_attributes(
         &self,
         ino: Ino,
         writer: Option<Arc<SharedFile>>,
@@ -345,7 +349,7 @@ impl Volume {
         Ok(())
     }
 
-    pub async fn unlink(&self, parent: Ino, name: Name) -> Result<(), Error> {
+    pub(crate) async fn unlink(&self, parent: Ino, name: Name) -> Result<(), Error> {
         let open = self.open_file(parent, &name).await;
         self.commit(FileOp::Remove { parent, name, directory: false }).await?;
         if let Some(file) = open {
@@ -366,12 +370,17 @@ impl Volume {
         }
     }
 
-    pub async fn rename(&self, from: (Ino, Name), to: (Ino, Name), replace: bool) -> Result<(), Error> {
+    pub(super) async fn rename(
+        &self,
+        from: (Ino, Name),
+        to: (Ino, Name),
+        replace: bool,
+    ) -> Result<(), Error> {
         self.commit_if_open(self.open_file(from.0, &from.1).await).await?;
         self.commit(FileOp::Rename { from, to, replace }).await
     }
 
-    pub async fn link(&self, ino: Ino, parent: Ino, name: Name) -> Result<(Described, Stat), Error> {
+    pub(super) async fn link(&self, ino: Ino, parent: Ino, name: Name) -> Result<(Described, Stat), Error> {
         self.commit_if_open(self.files.get(ino)).await?;
         self.run(Operation::Link { ino, parent, name }).await?;
         let linked = match self.client.describe(ino, Source::Replica).await {
@@ -382,7 +391,7 @@ impl Volume {
     }
 
     /// A directory that has been removed is empty.
-    pub async fn list(&self, ino: Ino) -> Result<Listing, Error> {
+    pub(super) async fn list(&self, ino: Ino) -> Result<Listing, Error> {
         let parent = self.stat(ino).await?.inode.parent;
         let mut reserved: HashMap<Name, Ino> = locked(&self.files.reserved)
             .iter()

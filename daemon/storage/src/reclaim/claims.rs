@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 #[derive(Clone)]
-pub struct Claim {
+pub(crate) struct Claim {
     /// Each with the time of its first claim. `None` is an unknown node, which cannot be asked.
     pub writers: Vec<(Option<NodeId>, Moment)>,
     last: Instant,
@@ -18,7 +18,7 @@ pub struct Claim {
     number: u64,
 }
 
-pub struct Claims {
+pub(crate) struct Claims {
     grace: Duration,
     state: Mutex<State>,
 }
@@ -33,18 +33,18 @@ struct State {
 }
 
 impl Claims {
-    pub fn new(grace: Duration) -> Self {
+    pub(crate) fn new(grace: Duration) -> Self {
         let state =
             State { pieces: HashMap::new(), count: 0, quorum_since: Instant::now(), is_complete: false };
         Self { grace, state: state.into() }
     }
 
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         locked(&self.state).is_complete
     }
 
     /// To be called before a copy is stored or renewed. Reads the disk.
-    pub fn add(&self, disk: &Disk, hash: Hash, writer: Option<NodeId>) {
+    pub(crate) fn add(&self, disk: &Disk, hash: Hash, writer: Option<NodeId>) {
         let mut state = locked(&self.state);
         let mut claim = self.find(&state, disk, hash);
         if claim.writers.iter().all(|(known, _)| *known != writer) {
@@ -56,7 +56,7 @@ impl Claims {
     }
 
     /// Reads the disk.
-    pub fn on(&self, disk: &Disk, hash: Hash) -> Claim {
+    pub(crate) fn on(&self, disk: &Disk, hash: Hash) -> Claim {
         self.find(&locked(&self.state), disk, hash)
     }
 
@@ -72,7 +72,7 @@ impl Claims {
     }
 
     /// Deletes a copy unless it was claimed after `seen`. Returns the bytes freed.
-    pub fn delete(&self, disk: &Disk, hash: Hash, seen: &Claim) -> io::Result<u64> {
+    pub(crate) fn delete(&self, disk: &Disk, hash: Hash, seen: &Claim) -> io::Result<u64> {
         let mut state = locked(&self.state);
         if state.pieces.get(&hash).is_some_and(|claim| claim.number != seen.number) {
             return Ok(0);
@@ -81,12 +81,12 @@ impl Claims {
         disk.delete(hash)
     }
 
-    pub fn note_no_quorum(&self) {
+    pub(crate) fn note_no_quorum(&self) {
         locked(&self.state).quorum_since = Instant::now();
     }
 
     /// Does nothing, and returns false, unless there has been quorum for the grace period.
-    pub fn expire(&self) -> bool {
+    pub(crate) fn expire(&self) -> bool {
         let mut state = locked(&self.state);
         let is_due = state.quorum_since.elapsed() > self.grace;
         if is_due {

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-pub struct Holds {
+pub(crate) struct Holds {
     started: Moment,
     state: Mutex<State>,
 }
@@ -24,15 +24,15 @@ struct State {
 }
 
 /// Holds pieces until it is dropped.
-pub struct Hold {
+pub(crate) struct Hold {
     holds: Arc<Holds>,
     hashes: Vec<Hash>,
     /// If this is set when it is dropped, they stay held for the grace period.
-    pub is_in_doubt: bool,
+    pub(crate) is_in_doubt: bool,
 }
 
 impl Hold {
-    pub fn add(&mut self, hash: Hash) {
+    pub(crate) fn add(&mut self, hash: Hash) {
         *locked(&self.holds.state).guarded.entry(hash).or_default() += 1;
         self.hashes.push(hash);
     }
@@ -60,18 +60,18 @@ impl Default for Holds {
 
 impl Holds {
     /// Of earlier writes, the daemon knows nothing.
-    pub fn running_for(&self) -> Duration {
+    pub(crate) fn running_for(&self) -> Duration {
         self.started.elapsed()
     }
 
-    pub fn hold(self: &Arc<Self>, hashes: impl IntoIterator<Item = Hash>) -> Hold {
+    pub(crate) fn hold(self: &Arc<Self>, hashes: impl IntoIterator<Item = Hash>) -> Hold {
         let mut hold = Hold { holds: self.clone(), hashes: Vec::new(), is_in_doubt: false };
         hashes.into_iter().for_each(|hash| hold.add(hash));
         hold
     }
 
     /// Holds pieces until the pod commits them or ends.
-    pub fn hold_for(&self, pod: &Key, hashes: impl IntoIterator<Item = Hash>) {
+    pub(crate) fn hold_for(&self, pod: &Key, hashes: impl IntoIterator<Item = Hash>) {
         let mut state = locked(&self.state);
         let held = state.pods.entry(pod.clone()).or_default();
         for hash in hashes {
@@ -80,7 +80,7 @@ impl Holds {
         }
     }
 
-    pub fn note_committed(&self, pod: &Key, hashes: impl IntoIterator<Item = Hash>) {
+    pub(crate) fn note_committed(&self, pod: &Key, hashes: impl IntoIterator<Item = Hash>) {
         let mut state = locked(&self.state);
         let Some(held) = state.pods.get_mut(pod) else { return };
         for hash in hashes {
@@ -91,7 +91,7 @@ impl Holds {
     }
 
     /// Returns those of `hashes` that are held, and calls `forget` for the others before any can be held again.
-    pub fn release(
+    pub(crate) fn release(
         &self,
         mut hashes: Vec<Hash>,
         is_running: impl Fn(&Key) -> bool,
@@ -112,7 +112,7 @@ impl Holds {
     }
 
     /// Beyond the grace period, no node keeps a piece for its writer.
-    pub fn expire(&self, age: Duration) {
+    pub(crate) fn expire(&self, age: Duration) {
         let mut state = locked(&self.state);
         state.in_doubt.retain(|_, at| at.elapsed() < age);
         state.pods.retain(|_, held| {

@@ -14,8 +14,9 @@ mod leftovers;
 #[cfg(test)]
 mod tests;
 
-pub use claims::Claims;
-pub use holds::{Hold, Holds};
+pub(crate) use claims::Claims;
+pub(crate) use holds::Hold;
+pub(crate) use holds::Holds;
 
 use crate::Storage;
 use crate::commit::DELETIONS_PER_TRANSACTION;
@@ -45,13 +46,13 @@ const SEARCH_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// A writer's answer.
 #[derive(Serialize, Deserialize)]
-pub struct Released {
+pub(crate) struct Released {
     held: HashSet<Hash>,
     running_for: Duration,
 }
 
 /// A search that has found no room.
-pub struct Fruitless {
+pub(crate) struct Fruitless {
     revision: Revision,
     ended: Instant,
     took: Duration,

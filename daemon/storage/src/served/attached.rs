@@ -20,7 +20,7 @@ const LIFETIME: Duration = Duration::from_secs(600);
 type Job = (Request, oneshot::Sender<Answer>);
 
 /// Lives as long as one of its sockets.
-pub struct Attached {
+pub(crate) struct Attached {
     jobs: mpsc::Sender<Job>,
     queue: Mutex<mpsc::Receiver<Job>>,
     /// The source runs on this machine, so a cache would save nothing.
@@ -56,7 +56,7 @@ impl Attached {
 }
 
 /// Sends requests for the volume over this socket, until it fails, expires, or the volume is deleted.
-pub async fn attach(
+pub(crate) async fn attach(
     storage: &Storage,
     handle: &str,
     is_local: bool,

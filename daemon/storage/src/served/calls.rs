@@ -5,7 +5,7 @@ use gaggle_sched::storage::{MAX_FILES, MAX_NAME_BYTES};
 use serde_bytes::ByteBuf;
 
 /// A way to a source.
-pub trait Ask: Sync {
+pub(crate) trait Ask: Sync {
     fn ask(&self, request: Request) -> impl Future<Output = Answer> + Send;
 }
 
@@ -13,7 +13,7 @@ fn malformed() -> Failure {
     Failure::Unavailable("its source sent a malformed answer".into())
 }
 
-pub async fn stat(source: &impl Ask, path: &[u8]) -> Result<Attributes, Failure> {
+pub(crate) async fn stat(source: &impl Ask, path: &[u8]) -> Result<Attributes, Failure> {
     match source.ask(Request::Stat { path: ByteBuf::from(path) }).await? {
         Reply::Attributes(attributes) if i64::try_from(attributes.size).is_ok() => Ok(attributes),
         _ => Err(malformed()),
@@ -21,7 +21,7 @@ pub async fn stat(source: &impl Ask, path: &[u8]) -> Result<Attributes, Failure>
 }
 
 /// All entries of a directory, sorted.
-pub async fn list(source: &impl Ask, path: &[u8]) -> Result<Vec<(ByteBuf, Attributes)>, Failure> {
+pub(crate) async fn list(source: &impl Ask, path: &[u8]) -> Result<Vec<(ByteBuf, Attributes)>, Failure> {
     let is_name = |name: &[u8]| {
         !matches!(name, b"" | b"." | b"..")
             && name.len() <= MAX_NAME_BYTES
@@ -44,7 +44,7 @@ pub async fn list(source: &impl Ask, path: &[u8]) -> Result<Vec<(ByteBuf, Attrib
 }
 
 /// The bytes from `offset` up to `end`, or up to the end of the offset's chunk if that comes first.
-pub async fn read(
+pub(crate) async fn read(
     source: &impl Ask,
     path: &[u8],
     version: Version,

@@ -29,14 +29,14 @@ const IN_FLIGHT: usize = 8;
 
 /// A served volume, as pods of one namespace read it.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Served {
+pub(crate) struct Served {
     pub namespace: String,
     pub handle: String,
 }
 
 /// What a node knows of sources, by volume handle.
 #[derive(Default)]
-pub struct Sources {
+pub(crate) struct Sources {
     attached: Mutex<HashMap<String, Weak<Attached>>>,
     elsewhere: Mutex<HashMap<String, Arc<Elsewhere>>>,
 }
@@ -58,7 +58,7 @@ impl Sources {
         locked(&self.attached).get(handle)?.upgrade()
     }
 
-    pub fn is_attached(&self, handle: &str) -> bool {
+    pub(crate) fn is_attached(&self, handle: &str) -> bool {
         self.attached(handle).is_some()
     }
 }

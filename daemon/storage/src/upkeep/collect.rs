@@ -18,14 +18,14 @@ use std::time::{Duration, Instant};
 const AWAIT_MERGE: Duration = Duration::from_hours(14 * 24);
 
 #[derive(Default)]
-pub struct Collector {
+pub(crate) struct Collector {
     since: HashMap<Garbage, Instant>,
     announced_conflicts: HashSet<(String, Ino)>,
 }
 
 impl Collector {
     /// Deletes what has been garbage for the grace period, and more if records are short. Whatever fails is found again by the next scan.
-    pub async fn collect(&mut self, storage: &Storage, garbage: Vec<Garbage>) {
+    pub(super) async fn collect(&mut self, storage: &Storage, garbage: Vec<Garbage>) {
         let since = |item| (self.since.get(&item).copied().unwrap_or_else(Instant::now), item);
         let garbage: Vec<(Instant, Garbage)> = garbage.into_iter().map(since).collect();
         let mut deletions = Vec::new();
@@ -80,7 +80,7 @@ impl Storage {
     }
 }
 
-pub fn sweep_disk(
+pub(crate) fn sweep_disk(
     storage: &Storage,
     records: Records,
     mut local: HashSet<Hash>,
@@ -96,7 +96,7 @@ pub fn sweep_disk(
 
 /// Whether the state has every commit that this node has seen before. If it does not, pieces without a record may
 /// belong to files that a merge has yet to bring back.
-pub fn has_all_seen_commits(dir: &Path, clock: &Clock) -> bool {
+pub(crate) fn has_all_seen_commits(dir: &Path, clock: &Clock) -> bool {
     let file = dir.join("seen.json");
     let seen: Clock = load_json(&file).unwrap_or_default();
     let age = || fs::metadata(&file).ok()?.modified().ok()?.elapsed().ok();

@@ -19,7 +19,7 @@ const SCRUB_BYTES_PER_SECOND: f64 = 8e6;
 /// A small copy costs a seek, which is worth about this many bytes.
 const SEEK_BYTES: u64 = 512 << 10;
 
-pub async fn keep_disk(storage: Arc<Storage>) {
+pub(crate) async fn keep_disk(storage: Arc<Storage>) {
     let mut retired = Instant::now();
     loop {
         ticks::tick(UNPACK_AFTER).await;
@@ -38,7 +38,7 @@ pub async fn keep_disk(storage: Arc<Storage>) {
     }
 }
 
-pub async fn count_bytes(storage: Arc<Storage>) {
+pub(crate) async fn count_bytes(storage: Arc<Storage>) {
     loop {
         if let Err(error) = storage.disk.run(Disk::recount).await {
             tracing::warn!(%error, "cannot count this node's copies; will retry");
@@ -48,7 +48,7 @@ pub async fn count_bytes(storage: Arc<Storage>) {
 }
 
 /// Sets corrupt copies aside. Repair then replaces them.
-pub async fn scrub(storage: Arc<Storage>) {
+pub(crate) async fn scrub(storage: Arc<Storage>) {
     loop {
         sleep(storage.config.grace).await;
         if let Err(error) = scrub_once(&storage).await {

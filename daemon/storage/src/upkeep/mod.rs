@@ -5,8 +5,8 @@ mod deleted;
 mod local;
 mod repair;
 
-pub use collect::has_all_seen_commits;
-pub use local::{count_bytes, keep_disk, scrub};
+pub(crate) use collect::has_all_seen_commits;
+pub(crate) use local::{count_bytes, keep_disk, scrub};
 
 use crate::Storage;
 use crate::storage::blocking;
@@ -25,7 +25,7 @@ const PAUSE_PER_SCAN: u32 = 50;
 /// Repairs per scan.
 const MAX_REPAIRS: usize = 2048;
 
-pub async fn run(storage: Arc<Storage>) {
+pub(crate) async fn run(storage: Arc<Storage>) {
     let mut collector = Collector::default();
     let mut deferral = Deferral::default();
     let shortest = PAUSE.min(storage.config.grace / 8);

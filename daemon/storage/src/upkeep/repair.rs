@@ -16,7 +16,7 @@ const PARALLEL: usize = 2;
 const EXTRA_PER_CHECK: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Repair {
+pub(super) enum Repair {
     /// Send a copy to another node.
     Copy,
     /// The same for a copy beyond the second, which waits while new data is written.
@@ -31,7 +31,7 @@ pub enum Repair {
 
 /// Since when extra copies have been waiting for writers.
 #[derive(Default)]
-pub struct Deferral(Option<Instant>);
+pub(super) struct Deferral(Option<Instant>);
 
 impl Deferral {
     /// They stop waiting once there have been writers without a pause for `limit`.
@@ -41,20 +41,20 @@ impl Deferral {
     }
 }
 
-pub struct Policy<'a> {
+pub(super) struct Policy<'a> {
     pub me: NodeId,
     pub peers: &'a [Peer],
     /// A node that was a host before may hold copies. They can be read, but do not count.
     pub guests: &'a [NodeId],
-    pub replace_after: Duration,
+    pub(crate) replace_after: Duration,
 }
 
 impl Policy<'_> {
-    pub fn reachable(&self, holders: &[NodeId]) -> impl Iterator<Item = NodeId> {
+    pub(super) fn reachable(&self, holders: &[NodeId]) -> impl Iterator<Item = NodeId> {
         self.peers.iter().filter(|peer| peer.is_reachable() && holders.contains(&peer.id)).map(|peer| peer.id)
     }
 
-    pub fn repair(&self, demand: Demand, holders: &[NodeId], is_here: bool) -> Option<Repair> {
+    pub(super) fn repair(&self, demand: Demand, holders: &[NodeId], is_here: bool) -> Option<Repair> {
         match (holders.contains(&self.me), is_here) {
             (false, false) => return None,
             (true, false) => return Some(Repair::Withdraw),
@@ -92,7 +92,11 @@ impl Policy<'_> {
 }
 
 /// Returns how many repairs succeeded.
-pub async fn run(storage: &Storage, repairs: Vec<(Hash, Demand, Repair)>, deferral: &mut Deferral) -> usize {
+pub(super) async fn run(
+    storage: &Storage,
+    repairs: Vec<(Hash, Demand, Repair)>,
+    deferral: &mut Deferral,
+) -> usize {
     let (extra, urgent): (Vec<_>, Vec<_>) =
         repairs.into_iter().partition(|(.., repair)| *repair == Repair::Extra);
     let mut repaired = run_now(storage, urgent).await;

@@ -31,12 +31,12 @@ fn list(ids: impl IntoIterator<Item = String>) -> String {
 
 impl Document {
     /// Whether it may hold values that the object no longer has.
-    pub fn has_history(&self) -> bool {
+    pub(crate) fn has_history(&self) -> bool {
         !self.is_packed() && self.changes_after(&[]).len() > 1
     }
 
     /// An empty document, `steps` incarnations later, whose first change is a restatement of this one.
-    pub fn successor(&self, steps: u32) -> Result<Self, DocumentError> {
+    pub(crate) fn successor(&self, steps: u32) -> Result<Self, DocumentError> {
         let mut next = self.later(steps)?;
         // Otherwise a node would take its old copy for another object of this name, and merge the old values back.
         next.ended_before.extend(self.uids().map(|uid| ended_key(&uid)));
@@ -53,7 +53,7 @@ impl Document {
     /// Replays the changes of `old` that this document does not list, if it restates the same object. A deletion wins. Where
     /// both changed a field, this document's value wins and the other shows in [`conflicts`](Self::conflicts). On an error
     /// the document may hold a part of them: drop it.
-    pub fn replay(&mut self, old: &Self) -> Result<(), DocumentError> {
+    pub(crate) fn replay(&mut self, old: &Self) -> Result<(), DocumentError> {
         let replaced = self.replaced();
         if replaced.is_empty() || old.is_empty() || !old.ancestry().any(|id| replaced.contains(&id)) {
             return Ok(());

@@ -74,7 +74,7 @@ impl Policy {
         Self::labelled(namespace, "enforce").filter(|policy| policy.level > Level::Privileged)
     }
 
-    pub fn enforced(store: &Store, namespace: &str) -> Option<Self> {
+    pub(crate) fn enforced(store: &Store, namespace: &str) -> Option<Self> {
         Self::enforced_by(store.get(&Key::of::<Namespace>("", namespace))?.value())
     }
 

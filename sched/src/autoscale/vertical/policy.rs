@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 pub const AUTOSCALERS: Resource = Resource::fixed("verticalpodautoscalers.autoscaling.k8s.io");
 pub(super) const RESOURCES: [&str; 2] = ["cpu", "memory"];
 
-pub type Quantities = BTreeMap<String, Quantity>;
+pub(super) type Quantities = BTreeMap<String, Quantity>;
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -41,8 +41,8 @@ pub struct TargetRef {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct UpdatePolicy {
-    pub update_mode: Mode,
-    pub min_replicas: Option<usize>,
+    pub(crate) update_mode: Mode,
+    pub(crate) min_replicas: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -59,12 +59,12 @@ pub enum Mode {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ResourcePolicy {
-    pub container_policies: Vec<ContainerPolicy>,
+    pub(crate) container_policies: Vec<ContainerPolicy>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct ContainerPolicy {
+pub(crate) struct ContainerPolicy {
     pub container_name: String,
     pub mode: String,
     #[serde(deserialize_with = "texts_or_numbers")]
@@ -92,9 +92,9 @@ pub struct Recommendations {
 pub struct Recommendation {
     pub container_name: String,
     pub target: Quantities,
-    pub lower_bound: Quantities,
-    pub upper_bound: Quantities,
-    pub uncapped_target: Quantities,
+    pub(crate) lower_bound: Quantities,
+    pub(crate) upper_bound: Quantities,
+    pub(crate) uncapped_target: Quantities,
 }
 
 fn texts_or_numbers<'de, D: Deserializer<'de>>(from: D) -> Result<Quantities, D::Error> {

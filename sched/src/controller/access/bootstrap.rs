@@ -11,9 +11,9 @@ use k8s_openapi::api::rbac::v1::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, Time};
 use std::collections::BTreeMap;
 
-pub const GROUP: &str = "rbac.authorization.k8s.io";
+pub(super) const GROUP: &str = "rbac.authorization.k8s.io";
 /// While it is `true`, what such an object lacks is filled in when a leader begins.
-pub const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
+pub(crate) const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 const BOOTSTRAPPING: &str = "kubernetes.io/bootstrapping";
 
 const READ: &[&str] = &["get", "list", "watch"];
@@ -489,7 +489,7 @@ static BINDINGS: &[(&str, &[&str])] = &[
 ];
 
 /// Whether this is the key of something that is always there.
-pub fn is_ours(key: &Key) -> bool {
+pub(super) fn is_ours(key: &Key) -> bool {
     let is_role = |name: &str| ROLES.iter().any(|role| role.name == name);
     let is_binding = |name: &str| BINDINGS.iter().any(|(binding, _)| *binding == name);
     let of = |resource: Resource| key.resource == resource;
@@ -497,7 +497,7 @@ pub fn is_ours(key: &Key) -> bool {
         || of(resource_of::<ClusterRoleBinding>()) && is_binding(&key.name)
 }
 
-pub fn roles() -> impl Iterator<Item = ClusterRole> {
+pub(super) fn roles() -> impl Iterator<Item = ClusterRole> {
     ROLES.iter().map(|role| {
         let (rules, aggregation_rule) = match &role.allows {
             Content::Rules(rules) => (Some(rules.iter().map(rule).collect()), None),
@@ -508,7 +508,7 @@ pub fn roles() -> impl Iterator<Item = ClusterRole> {
     })
 }
 
-pub fn bindings() -> impl Iterator<Item = ClusterRoleBinding> {
+pub(super) fn bindings() -> impl Iterator<Item = ClusterRoleBinding> {
     BINDINGS.iter().map(|(name, groups)| ClusterRoleBinding {
         metadata: metadata(name, std::iter::empty()),
         role_ref: RoleRef {
@@ -551,7 +551,7 @@ fn metadata(name: &str, labels: impl Iterator<Item = (String, String)>) -> Objec
 }
 
 /// The same object, born now.
-pub fn born(metadata: &mut ObjectMeta, uid: String, now: &Time) {
+pub(super) fn born(metadata: &mut ObjectMeta, uid: String, now: &Time) {
     metadata.uid = Some(uid);
     metadata.creation_timestamp = Some(now.clone());
 }

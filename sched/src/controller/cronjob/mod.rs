@@ -34,7 +34,7 @@ const FAILURES_KEPT: i32 = 1;
 /// What `kubectl create job --from` says of its Jobs.
 const INSTANTIATE: &str = "cronjob.kubernetes.io/instantiate";
 
-pub struct CronJobController;
+pub(crate) struct CronJobController;
 
 impl Controller for CronJobController {
     fn name(&self) -> &'static str {

@@ -33,7 +33,7 @@ const BURST: usize = 250;
 /// otherwise be asked without a pause.
 const FAILED_WAIT: Duration = Duration::from_secs(10);
 
-pub struct DaemonSetController;
+pub(crate) struct DaemonSetController;
 
 impl Controller for DaemonSetController {
     fn name(&self) -> &'static str {
@@ -173,7 +173,7 @@ impl<'a> Work<'a> {
                 let born = pod.metadata.creation_timestamp.clone();
                 (pods::node_of(pod).is_none(), born, pod.key.clone())
             });
-            let hosting = daemon.try_hosting(&key.name, &node);
+            let hosting = daemon.hosting(&key.name, &node);
             refusal = refusal.or(hosting.err());
             places.push(Place { node: key.name, hosting: hosting.unwrap_or(Hosting::Unwanted), pods });
         }

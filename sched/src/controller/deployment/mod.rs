@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 const NAME: &str = "deployment-controller";
 const PODS: Resource = Resource::fixed("pods");
 
-pub struct DeploymentController;
+pub(crate) struct DeploymentController;
 
 impl Controller for DeploymentController {
     fn name(&self) -> &'static str {

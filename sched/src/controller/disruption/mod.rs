@@ -27,7 +27,7 @@ const ALLOWED: &str = "DisruptionAllowed";
 const SCALED: [&str; 4] =
     ["deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps"];
 
-pub struct DisruptionController;
+pub(crate) struct DisruptionController;
 
 impl Controller for DisruptionController {
     fn name(&self) -> &'static str {

@@ -14,14 +14,14 @@ const PODS: Resource = Resource::fixed("pods");
 /// Finished pods kept in the whole cluster; those beyond it that ended first go. (Kubernetes keeps 12,500, on larger
 /// machines.) Beside them stay those that a finalizer holds, because their Job has not counted them yet, and those by which a Job
 /// knows how often an index has failed, until that is done or given up.
-pub const FINISHED_POD_LIMIT: usize = 1000;
+pub(crate) const FINISHED_POD_LIMIT: usize = 1000;
 /// What ended a moment ago stays beside them, for those who ask now and then how it ended and what it said, ...
-pub const KEPT_FOR: Duration = Duration::from_secs(600);
+pub(crate) const KEPT_FOR: Duration = Duration::from_secs(600);
 /// ... unless there are as many as Kubernetes keeps.
 const MOST: usize = 12_500;
 
 #[derive(Default)]
-pub struct FinishedPodCollector {
+pub(crate) struct FinishedPodCollector {
     finished: Mutex<Tracked<Finished>>,
 }
 

@@ -17,7 +17,7 @@ const NAME: &str = "garbage-collector";
 /// Dependents dealt with per plan: the rest follows when these are gone.
 const BURST: usize = 500;
 
-pub struct GarbageCollector;
+pub(crate) struct GarbageCollector;
 
 impl Controller for GarbageCollector {
     fn name(&self) -> &'static str {

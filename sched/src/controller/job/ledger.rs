@@ -36,7 +36,7 @@ pub(super) struct Ledger {
     open: BTreeSet<Key>,
     /// Active pods without a node. In an Indexed Job, each has an index that no other one of them has.
     pub queued: BTreeSet<Key>,
-    pub queued_indexes: Indexes,
+    pub(crate) queued_indexes: Indexes,
     /// How many counted successes ended at each time.
     successes: BTreeMap<Option<Time>, usize>,
 }
@@ -56,22 +56,22 @@ enum Entry {
 }
 
 impl Ledger {
-    pub fn last_success(&self) -> Option<Time> {
+    pub(crate) fn last_success(&self) -> Option<Time> {
         self.successes.last_key_value()?.0.clone()
     }
 
-    pub fn load_queued<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = Loaded<Pod>> {
+    pub(crate) fn load_queued<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = Loaded<Pod>> {
         self.queued.iter().filter_map(|key| Loaded::get(store, key))
     }
 }
 
 impl Ledgers {
-    pub fn of(&self, job: &Loaded<Job>) -> &Ledger {
+    pub(super) fn of(&self, job: &Loaded<Job>) -> &Ledger {
         self.jobs.get(job.object.uid()).unwrap_or(&EMPTY)
     }
 
     /// The Job's pods that its [`Ledger`] does not sum up, with adoptions and releases.
-    pub fn claim(&self, store: &Store, job: &Loaded<Job>) -> Claimed<Pod> {
+    pub(super) fn claim(&self, store: &Store, job: &Loaded<Job>) -> Claimed<Pod> {
         let (wanted, namespace) = (selector_of(job), &job.key.namespace);
         let owned = self.of(job).open.iter().filter(|key| key.namespace == *namespace);
         let orphans: Vec<Key> = match wanted.iter().flat_map(|it| it.match_labels.iter().flatten()).next() {

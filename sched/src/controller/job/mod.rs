@@ -40,7 +40,7 @@ const PODS: Resource = Resource::fixed("pods");
 const MANAGED_BY: &str = "kubernetes.io/job-controller";
 
 #[derive(Default)]
-pub struct JobController {
+pub(crate) struct JobController {
     ledgers: Mutex<Tracked<ledger::Ledgers>>,
 }
 

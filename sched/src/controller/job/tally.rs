@@ -44,14 +44,14 @@ impl Groups {
 /// What is counted so far, and what counting does to the pods.
 pub(super) struct Tally {
     pub completed: Indexes,
-    pub failed_indexes: Indexes,
+    pub(crate) failed_indexes: Indexes,
     pub succeeded: i32,
     /// Counts against `backoffLimit`.
     pub failed: i32,
     /// Why a rule of the failure policy gives the Job up.
-    pub job_failure: Option<String>,
+    pub(crate) job_failure: Option<String>,
     /// Finalizers that come off in the same transaction.
-    pub releases: Vec<Write>,
+    pub(crate) releases: Vec<Write>,
     /// Finished pods are left over for the next transaction.
     pub unfinished: bool,
 }

@@ -20,7 +20,7 @@ pub fn is_guest(node: &Object) -> bool {
     node.label(GUEST_LABEL) == Some("true")
 }
 
-pub fn is_guest_named(store: &Store, name: &str) -> bool {
+pub(crate) fn is_guest_named(store: &Store, name: &str) -> bool {
     store.get(&Key::new(NODES, "", name)).is_some_and(|node| is_guest(node))
 }
 

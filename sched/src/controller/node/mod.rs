@@ -18,18 +18,19 @@ mod taints;
 
 pub(crate) use eviction::{disrupted, is_remade};
 pub use gpus::{GPU_COUNT_LABEL, GPU_RESOURCE};
+pub(crate) use guests::is_guest_named;
 pub(crate) use guests::lacks_fencing_for;
-pub use guests::{GUEST_LABEL, has_guest_label, is_guest, is_guest_named};
+pub use guests::{GUEST_LABEL, has_guest_label, is_guest};
 pub(crate) use object::{is_managed, is_ready};
 pub(crate) use settings::merge;
+pub(crate) use sharing::withheld;
 pub use sharing::{
     DISK_PRESSURE_LABEL, MEMORY_PRESSURE_LABEL, SHARING_LABEL, Sharing, hindrance, is_movable, moves_at_once,
-    withheld,
 };
 pub use shutdown::{
     SWITCHED_OFF, active_peers, awaited, is_switched_off, recently_seen, start_awaiting, stop_awaiting,
 };
-pub use taints::TaintEvictionController;
+pub(crate) use taints::TaintEvictionController;
 
 use super::identity::{self, IDENTITY_FREED_AFTER};
 use super::instant::elapsed;
@@ -52,7 +53,7 @@ pub const PEER: &str = "gaggle.dev/peer";
 pub const FIXED_RESTART_DELAY: &str = "gaggle.dev/fixed-restart-delay";
 /// The label of a node that asks to sleep, and the annotations that answer it; see [`crate::scheduler::sleep`].
 pub const SLEEP_LABEL: &str = "gaggle.dev/wake-on-lan";
-pub const ASLEEP: &str = "gaggle.dev/asleep";
+pub(crate) const ASLEEP: &str = "gaggle.dev/asleep";
 pub(crate) const ASLEEP_SINCE: &str = "gaggle.dev/asleep-since";
 /// How often dead nodes are looked at again: a pod may have been bound to one, or deleted on one, a moment
 /// after its pods were given up.
@@ -97,15 +98,15 @@ pub struct NodeReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeConfig {
     /// How long after gossip found a desktop dead its pods are made again elsewhere.
-    pub dead_grace: Duration,
+    pub(crate) dead_grace: Duration,
     /// How long a desktop may be alive and unable to run pods (its engine restarts) before they move.
-    pub not_ready_grace: Duration,
+    pub(crate) not_ready_grace: Duration,
     /// How long a dead desktop stays on the list.
-    pub forget_after: Duration,
+    pub(crate) forget_after: Duration,
     /// How old a pod must be before the absence of its node means anything.
-    pub missing_grace: Duration,
+    pub(crate) missing_grace: Duration,
     /// How long the leader that asks has been acting: before it did, another may have heard what it has not.
-    pub acting_for: Duration,
+    pub(crate) acting_for: Duration,
 }
 
 impl Default for NodeConfig {

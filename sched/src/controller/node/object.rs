@@ -111,7 +111,7 @@ pub(super) fn is_due(last: Timestamp, now: &Time) -> bool {
     beat(last) != beat(now.0)
 }
 
-pub fn is_ready(node: &Node) -> bool {
+pub(crate) fn is_ready(node: &Node) -> bool {
     ready_condition(node).is_some_and(|ready| ready.status == "True")
 }
 

@@ -80,7 +80,7 @@ pub fn hindrance(labels: &std::collections::BTreeMap<String, String>) -> Option<
 }
 
 /// The node's condition, if it does not run pods now.
-pub fn withheld(node: &Node) -> Option<&NodeCondition> {
+pub(crate) fn withheld(node: &Node) -> Option<&NodeCondition> {
     let mut conditions = node.status.as_ref()?.conditions.iter().flatten();
     conditions.find(|condition| condition.type_ == SHARING && condition.status == "False")
 }

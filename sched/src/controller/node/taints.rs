@@ -27,7 +27,7 @@ const LEAST_STAY: Duration = Duration::from_secs(60);
 /// What timestamps cannot tell apart.
 const MOMENT: Duration = Duration::from_secs(1);
 
-pub struct TaintEvictionController;
+pub(crate) struct TaintEvictionController;
 
 impl Controller for TaintEvictionController {
     fn name(&self) -> &'static str {

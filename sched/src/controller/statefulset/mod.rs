@@ -26,7 +26,7 @@ use std::time::Duration;
 const NAME: &str = "statefulset-controller";
 const PODS: Resource = Resource::fixed("pods");
 
-pub struct StatefulSetController;
+pub(crate) struct StatefulSetController;
 
 impl Controller for StatefulSetController {
     fn name(&self) -> &'static str {

@@ -24,7 +24,7 @@ pub(super) struct Revisions {
 }
 
 impl Revisions {
-    pub fn of(store: &Store, owner: &Loaded<StatefulSet>, spec: &StatefulSetSpec, now: &Time) -> Self {
+    pub(super) fn of(store: &Store, owner: &Loaded<StatefulSet>, spec: &StatefulSetSpec, now: &Time) -> Self {
         let status = owner.status.as_ref();
         let collisions = status.and_then(|status| status.collision_count);
         let mut history = History::of(store, owner, &spec.template, collisions, now);
@@ -43,7 +43,7 @@ impl Revisions {
     }
 
     /// The name and the template that pods below the partition are made from.
-    pub fn current_template(&self, newest: &PodTemplateSpec) -> (String, PodTemplateSpec) {
+    pub(super) fn current_template(&self, newest: &PodTemplateSpec) -> (String, PodTemplateSpec) {
         match &self.old {
             Some(template) => (self.current.clone(), template.clone()),
             // Its history was deleted: there is only one template left.
@@ -51,11 +51,11 @@ impl Revisions {
         }
     }
 
-    pub fn is_update(&self, pod: &Loaded<Pod>) -> bool {
+    pub(super) fn is_update(&self, pod: &Loaded<Pod>) -> bool {
         pod.object.label(REVISION) == Some(&self.update)
     }
 
-    pub fn is_current(&self, pod: &Loaded<Pod>) -> bool {
+    pub(super) fn is_current(&self, pod: &Loaded<Pod>) -> bool {
         pod.object.label(REVISION) == Some(&self.current)
     }
 }

@@ -18,7 +18,7 @@ const STORAGE_PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
 /// The provisioner of classes whose volumes are all created by hand.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
-pub struct ClaimBinder;
+pub(crate) struct ClaimBinder;
 
 impl Controller for ClaimBinder {
     fn name(&self) -> &'static str {

@@ -8,7 +8,7 @@ use crate::state::{Change, Key, Store};
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
-pub struct StorageClassController;
+pub(crate) struct StorageClassController;
 
 impl Controller for StorageClassController {
     fn name(&self) -> &'static str {

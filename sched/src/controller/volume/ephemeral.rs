@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 const NAME: &str = "ephemeral-volume-controller";
 const PODS: Resource = Resource::fixed("pods");
 
-pub struct EphemeralVolumeController;
+pub(crate) struct EphemeralVolumeController;
 
 fn has_ephemeral_volume(pod: &Object) -> bool {
     let mut volumes = pod.value()["spec"]["volumes"].as_array().into_iter().flatten();

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 
-pub struct VolumeReclaimer;
+pub(crate) struct VolumeReclaimer;
 
 impl Controller for VolumeReclaimer {
     fn name(&self) -> &'static str {

@@ -15,7 +15,7 @@ pub use server::{ServeError, serve};
 use std::time::Duration;
 
 /// A voter says something at least this often.
-pub const BEAT: Duration = Duration::from_millis(500);
+pub(crate) const BEAT: Duration = Duration::from_millis(500);
 
 /// A voter that has said nothing for this long is given up: several beats, since desktops are busy with their owners.
 pub const SILENCE: Duration = Duration::from_secs(2);

@@ -105,25 +105,25 @@ pub(super) struct Change {
 }
 
 impl Change {
-    pub fn record<T: Serialize>(&mut self, name: &str, value: &T) -> Result<(), LogFault> {
+    pub(super) fn record<T: Serialize>(&mut self, name: &str, value: &T) -> Result<(), LogFault> {
         self.sealed(name, &seal(name.as_bytes(), value).map_err(damaged(name))?);
         Ok(())
     }
 
     /// A record as [`seal`] makes it of its name.
-    pub fn sealed(&mut self, name: &str, record: &[u8]) {
+    pub(super) fn sealed(&mut self, name: &str, record: &[u8]) {
         self.items.push(Item::Record { name: name.to_owned(), len: record.len() as u32 });
         self.bytes.extend_from_slice(record);
     }
 
     /// An entry as [`record`] makes it.
-    pub fn entry(&mut self, index: u64, record: &[u8]) {
+    pub(super) fn entry(&mut self, index: u64, record: &[u8]) {
         self.items.push(Item::Entry { index, len: record.len() as u32 });
         self.bytes.extend_from_slice(record);
     }
 
     /// Whether what else there is goes into the next one.
-    pub fn is_large(&self) -> bool {
+    pub(super) fn is_large(&self) -> bool {
         self.bytes.len() >= FRAME_BYTES
     }
 
@@ -244,7 +244,7 @@ impl Held {
 
 impl Disk {
     /// A new file, with the changes that `fill` makes. It has its name when it has all of them.
-    pub fn create(
+    pub(super) fn create(
         storage: &Arc<dyn Storage>,
         path: &Path,
         fill: impl FnOnce(&mut Put) -> Result<(), LogFault>,
@@ -259,7 +259,7 @@ impl Disk {
         Ok(Self::new(storage, path, held, mark))
     }
 
-    pub fn open(storage: &Arc<dyn Storage>, path: &Path) -> Result<Self, LogFault> {
+    pub(super) fn open(storage: &Arc<dyn Storage>, path: &Path) -> Result<Self, LogFault> {
         let (held, damaged) = Held::open(&**storage, path)?;
         if let Some(offset) = damaged {
             return Err(LogFault::Damaged(format!("what is at {offset} is not what was written there")));
@@ -288,7 +288,7 @@ impl Disk {
     }
 
     /// Whose log this is and its last vote, as far as a damaged one still says. Nothing is written.
-    pub fn salvage(
+    pub(super) fn salvage(
         storage: &dyn Storage,
         path: &Path,
     ) -> Result<(Option<Identity>, Option<Ballot>), LogFault> {
@@ -318,19 +318,19 @@ impl Disk {
         self.changing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn appended(&self) -> u64 {
+    pub(super) fn appended(&self) -> u64 {
         self.appended.load(Ordering::Relaxed)
     }
 
-    pub fn committed(&self) -> Result<Option<Id>, LogFault> {
+    pub(super) fn committed(&self) -> Result<Option<Id>, LogFault> {
         self.get_meta(COMMITTED)
     }
 
-    pub fn get_meta<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<Option<T>, LogFault> {
+    pub(super) fn get_meta<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<Option<T>, LogFault> {
         self.held().index.get(name)
     }
 
-    pub fn put_meta<T: Serialize>(&self, name: &str, value: &T) -> Result<(), LogFault> {
+    pub(super) fn put_meta<T: Serialize>(&self, name: &str, value: &T) -> Result<(), LogFault> {
         let _turn = self.turn();
         let mut change = Change::default();
         change.record(name, value)?;
@@ -338,7 +338,7 @@ impl Disk {
     }
 
     /// Adds encoded entries and the commit mark, on the disk when it returns.
-    pub fn append(&self, records: &[(u64, Vec<u8>)], committed: Option<Id>) -> Result<(), LogFault> {
+    pub(super) fn append(&self, records: &[(u64, Vec<u8>)], committed: Option<Id>) -> Result<(), LogFault> {
         let _turn = self.turn();
         let mut change = Change::default();
         for (index, record) in records {
@@ -356,7 +356,7 @@ impl Disk {
     }
 
     /// Removes the entries in `range` and sets the purge mark, if given, in one change.
-    pub fn remove(&self, range: (Bound<u64>, Bound<u64>), purged: Option<Id>) -> Result<(), LogFault> {
+    pub(super) fn remove(&self, range: (Bound<u64>, Bound<u64>), purged: Option<Id>) -> Result<(), LogFault> {
         let _turn = self.turn();
         let mut change = Change::default();
         {
@@ -374,7 +374,7 @@ impl Disk {
 
     /// Writes the file anew where most of it does not count any more, unless it has less than `small_bytes`. What is written
     /// is bounded by what counts, so that a log costs at most half as much again.
-    pub fn tidy(&self, small_bytes: u64) -> Result<(), LogFault> {
+    pub(super) fn tidy(&self, small_bytes: u64) -> Result<(), LogFault> {
         {
             let held = self.held();
             let bytes = held.journal.bytes();
@@ -397,7 +397,7 @@ impl Disk {
     }
 
     /// Writes the file anew, without the bytes of removed entries.
-    pub fn rewrite(&self) -> Result<(), LogFault> {
+    pub(super) fn rewrite(&self) -> Result<(), LogFault> {
         let _turn = self.turn();
         self.replace_by(self.copy()?)
     }
@@ -421,18 +421,18 @@ impl Disk {
     }
 
     /// Index of the last entry.
-    pub fn last(&self) -> Option<u64> {
+    pub(super) fn last(&self) -> Option<u64> {
         self.held().index.last().map(|(index, _)| index)
     }
 
     /// Where the last frame ends.
     #[cfg(test)]
-    pub fn file_bytes(&self) -> u64 {
+    pub(super) fn file_bytes(&self) -> u64 {
         self.held().journal.bytes()
     }
 
     /// Entries of a half-open range, at least one if there is one, until `limit_bytes`.
-    pub fn read(&self, start: u64, end: u64, limit_bytes: u64) -> Result<Vec<Entry>, LogFault> {
+    pub(super) fn read(&self, start: u64, end: u64, limit_bytes: u64) -> Result<Vec<Entry>, LogFault> {
         if start >= end {
             return Ok(Vec::new());
         }
@@ -448,7 +448,7 @@ impl Disk {
         Ok(entries)
     }
 
-    pub fn state(&self) -> Result<LogState<Types>, LogFault> {
+    pub(super) fn state(&self) -> Result<LogState<Types>, LogFault> {
         let held = self.held();
         let last_purged_log_id: Option<Id> = held.index.get(PURGED)?;
         let last =
@@ -458,7 +458,7 @@ impl Disk {
     }
 
     /// Reads everything once: records whole, no hole between the purge mark and the end, nothing committed beyond it.
-    pub fn verify(&self) -> Result<Identity, LogFault> {
+    pub(super) fn verify(&self) -> Result<Identity, LogFault> {
         let identity: Identity = self.get_meta(IDENTITY)?.ok_or(LogFault::Anonymous)?;
         self.get_meta::<Ballot>(VOTE)?;
         self.get_meta::<Filling>(FILLING)?;

@@ -41,12 +41,12 @@ impl State {
 
 impl Flushed {
     /// Waits until every entry up to this one is on the disk; one that was never appended counts as there.
-    pub async fn up_to(&self, index: u64) -> Result<(), Unwritten> {
+    pub(crate) async fn up_to(&self, index: u64) -> Result<(), Unwritten> {
         self.wait(|state| state.is_on_disk(index)).await
     }
 
     /// Waits for everything that has been appended so far.
-    pub async fn all(&self) -> Result<(), Unwritten> {
+    pub(crate) async fn all(&self) -> Result<(), Unwritten> {
         let last = self.state.borrow().pending.back().map(|(_, last)| *last);
         match last {
             Some(last) => self.up_to(last).await,
@@ -62,7 +62,7 @@ impl Flushed {
     }
 
     /// Why nothing is written any more.
-    pub fn failure(&self) -> Option<Unwritten> {
+    pub(crate) fn failure(&self) -> Option<Unwritten> {
         self.state.borrow().failed.clone()
     }
 

@@ -74,7 +74,7 @@ pub(super) struct Opened {
 
 impl Journal {
     /// A new file that only the owner may read: users' secrets are in the entries. Its frames are numbered after `number`.
-    pub fn create(storage: &dyn Storage, path: &Path, number: u64) -> io::Result<Self> {
+    pub(super) fn create(storage: &dyn Storage, path: &Path, number: u64) -> io::Result<Self> {
         storage.create(path)?;
         let pages = storage.open_alone(path)?;
         let nonce = RandomState::new().hash_one(path).to_be_bytes();
@@ -86,7 +86,7 @@ impl Journal {
     }
 
     /// Reads all frames, and writes nothing.
-    pub fn open(
+    pub(super) fn open(
         storage: &dyn Storage,
         path: &Path,
         mut each: impl FnMut(Frame) -> Result<(), LogFault>,
@@ -139,7 +139,7 @@ impl Journal {
     /// Sees that what was read is on the disk: the process that wrote it may not have come to that, or may have heard that it
     /// had failed. After that the system takes what it holds for flushed, so the one frame of which this may be true is written
     /// once more.
-    pub fn settle(&self) -> io::Result<()> {
+    pub(super) fn settle(&self) -> io::Result<()> {
         let tail = self.tail();
         let last = self.read(tail.last, (tail.end - tail.last) as usize)?;
         self.pages.write(tail.last, &last)?;
@@ -147,7 +147,7 @@ impl Journal {
     }
 
     /// Writes the next frame, and says where its body is. It is on the disk when this returns.
-    pub fn append(&self, body: &[u8]) -> io::Result<u64> {
+    pub(super) fn append(&self, body: &[u8]) -> io::Result<u64> {
         let mut tail = self.tail();
         let offset = self.write(&mut tail, body)?;
         tail.failed = true;
@@ -165,7 +165,7 @@ impl Journal {
     }
 
     /// The same in a file that nobody counts on yet: it is on the disk after [`Self::settle`].
-    pub fn append_unflushed(&self, body: &[u8]) -> io::Result<u64> {
+    pub(super) fn append_unflushed(&self, body: &[u8]) -> io::Result<u64> {
         self.write(&mut self.tail(), body)
     }
 
@@ -191,24 +191,24 @@ impl Journal {
     }
 
     /// Bytes of a body, from where in the file they are.
-    pub fn read(&self, offset: u64, len: usize) -> io::Result<Vec<u8>> {
+    pub(super) fn read(&self, offset: u64, len: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; len];
         self.pages.read(offset, &mut bytes)?;
         Ok(bytes)
     }
 
     /// The last frame's number; 0 where there is none.
-    pub fn number(&self) -> u64 {
+    pub(super) fn number(&self) -> u64 {
         self.tail().number
     }
 
     /// Where its last frame ends.
-    pub fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.tail().end
     }
 
     /// Nothing is written any more.
-    pub fn give_up(&self) {
+    pub(super) fn give_up(&self) {
         self.tail().failed = true;
     }
 

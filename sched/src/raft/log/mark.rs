@@ -16,13 +16,13 @@ pub(super) struct Mark(Box<dyn Pages>);
 
 impl Mark {
     /// The mark of the log at `log`.
-    pub fn path(log: &Path) -> PathBuf {
+    pub(super) fn path(log: &Path) -> PathBuf {
         log.with_extension("mark")
     }
 
     /// Opens or begins the mark. The number in it is `None` if there is none that can be believed: then it is the
     /// mark that is damaged, and the log speaks for itself.
-    pub fn open(storage: &dyn Storage, log: &Path) -> io::Result<(Self, Option<u64>)> {
+    pub(super) fn open(storage: &dyn Storage, log: &Path) -> io::Result<(Self, Option<u64>)> {
         let file = storage.open(&Self::path(log))?;
         let mut bytes = [0; NUMBER_BYTES + CHECKSUM_BYTES];
         let marked = match file.read(0, &mut bytes) {
@@ -33,7 +33,7 @@ impl Mark {
         Ok((Self(file), marked))
     }
 
-    pub fn set(&self, number: u64) {
+    pub(super) fn set(&self, number: u64) {
         let number = number.to_be_bytes();
         let bytes = [number.as_slice(), &checksum(KIND, &number)].concat();
         if let Err(error) = self.0.write(0, &bytes) {

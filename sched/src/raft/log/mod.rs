@@ -18,7 +18,7 @@ use super::types::{Ballot, Entry, Failure, GroupId, Id, NodeId, Types};
 use disk::{Change, Disk, FILLING, IDENTITY, VOTE};
 pub(super) use flushed::Flushed;
 use flushed::Records;
-pub use flushed::Unwritten;
+pub(super) use flushed::Unwritten;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, LogState, OptionalSend, RaftLogReader, StorageIOError};
 use recent::Recent;
@@ -199,12 +199,16 @@ impl Shared {
 
 impl Log {
     /// Begins a log in a file that does not exist yet.
-    pub fn create(storage: &Arc<dyn Storage>, path: &Path, identity: &Identity) -> Result<Self, LogError> {
+    pub(super) fn create(
+        storage: &Arc<dyn Storage>,
+        path: &Path,
+        identity: &Identity,
+    ) -> Result<Self, LogError> {
         Self::begin(storage, path, identity, None)
     }
 
     /// The same, with a vote that was given before.
-    pub fn begin(
+    pub(super) fn begin(
         storage: &Arc<dyn Storage>,
         path: &Path,
         identity: &Identity,
@@ -227,7 +231,7 @@ impl Log {
     }
 
     /// Whose log this is and the last vote in it, as far as a damaged one still says.
-    pub fn salvage(
+    pub(super) fn salvage(
         storage: &dyn Storage,
         path: &Path,
     ) -> Result<(Option<Identity>, Option<Ballot>), LogError> {
@@ -235,7 +239,7 @@ impl Log {
     }
 
     /// Fails if there is a log in redb's format beside `path`. Ignoring it would make a voter forget its votes and entries.
-    pub fn refuse_redb(storage: &dyn Storage, path: &Path) -> Result<(), LogError> {
+    pub(super) fn refuse_redb(storage: &dyn Storage, path: &Path) -> Result<(), LogError> {
         const WRITER: &str = "a development build from before 0.1.0; \
                               start gaggle 0.3.0 once on this data directory to convert it";
         let path = path.with_extension("redb");
@@ -248,17 +252,17 @@ impl Log {
 
     /// The file with the number of the last frame.
     #[cfg(test)]
-    pub fn mark_file(path: &Path) -> PathBuf {
+    pub(super) fn mark_file(path: &Path) -> PathBuf {
         mark::Mark::path(path)
     }
 
     /// What may be beside a log, and is of no use without it.
-    pub fn files_beside(path: &Path) -> [PathBuf; 2] {
+    pub(super) fn files_beside(path: &Path) -> [PathBuf; 2] {
         [mark::Mark::path(path), disk::unnamed(path)]
     }
 
     /// Opens an existing log and reads all of it once, so that damage shows here and not in mid-flight.
-    pub fn open(storage: &Arc<dyn Storage>, path: &Path) -> Result<(Self, Identity), LogError> {
+    pub(super) fn open(storage: &Arc<dyn Storage>, path: &Path) -> Result<(Self, Identity), LogError> {
         let error = |source| LogError { path: path.to_owned(), source };
         let disk = Disk::open(storage, path).map_err(error)?;
         let identity = disk.verify().map_err(error)?;
@@ -288,7 +292,7 @@ impl Log {
 
     /// From now on nothing is purged before the snapshot on the disk covers it; and the file is written anew where more than
     /// `small_bytes` of it are of hardly any use.
-    pub fn purge_behind(&self, covers: watch::Receiver<Option<Id>>, small_bytes: u64) {
+    pub(super) fn purge_behind(&self, covers: watch::Receiver<Option<Id>>, small_bytes: u64) {
         self.shared.purging.get_or_init(|| Purging { covers, small_bytes });
     }
 
@@ -297,24 +301,24 @@ impl Log {
     }
 
     /// How far it is on the disk. Does not hold the log open.
-    pub fn flushed(&self) -> Arc<Flushed> {
+    pub(super) fn flushed(&self) -> Arc<Flushed> {
         self.shared.flushed.clone()
     }
 
     /// Whether this node joined the group and has not yet held all that leaders have told it to be committed. By what the log
     /// says until then others voted once, or this node alone did, in an earlier part of its own.
-    pub fn is_filling(&self) -> bool {
+    pub(super) fn is_filling(&self) -> bool {
         self.shared.filling().under_way
     }
 
     /// Whether it may help to elect a node whose log ends there: not if that lacks what this one has heard to be committed.
-    pub fn may_elect(&self, last: Option<Id>) -> bool {
+    pub(super) fn may_elect(&self, last: Option<Id>) -> bool {
         let filling = *self.shared.filling();
         !filling.under_way || filling.committed.is_some_and(|committed| last >= Some(committed))
     }
 
     /// A leader that has committed so much has filled it up to here; `None`: not even that is known.
-    pub async fn filled(&self, end: Option<Id>, committed: Option<Id>) -> Result<(), LogError> {
+    pub(super) async fn filled(&self, end: Option<Id>, committed: Option<Id>) -> Result<(), LogError> {
         let noted = self.settled(move |shared| {
             let _turn = shared.noting.lock().unwrap_or_else(PoisonError::into_inner);
             let before = *shared.filling();
@@ -330,7 +334,7 @@ impl Log {
 
     /// Sees that `me`, if it led with this log, does not go on where it stopped: what it had sent may be gone from its own log,
     /// and the same place of the same term would get something else. It votes for nobody else in that term.
-    pub async fn lead_no_longer(&mut self, me: NodeId) -> Result<(), Failure> {
+    pub(super) async fn lead_no_longer(&mut self, me: NodeId) -> Result<(), Failure> {
         match self.read_vote().await? {
             Some(vote) if vote.committed && vote.leader_id.node_id == me => {
                 self.save_vote(&Ballot::new(vote.leader_id.term, NodeId::MAX)).await
@@ -341,13 +345,13 @@ impl Log {
 
     /// Bytes of entries that it held when it was opened and that have been appended since, whether or not they are still
     /// there: they tell how much there is to replay.
-    pub fn appended(&self) -> u64 {
+    pub(super) fn appended(&self) -> u64 {
         self.shared.disk.appended()
     }
 
     /// For how long the disk has worked without having got anything done; nothing when it is idle, and for ever when it has
     /// failed.
-    pub fn busy_for(&self) -> Duration {
+    pub(super) fn busy_for(&self) -> Duration {
         if self.shared.flushed.failure().is_some() {
             return Duration::MAX;
         }
@@ -356,7 +360,7 @@ impl Log {
 
     /// Waits until nobody reads the log any more, so that it can be opened again. Readers end by themselves soon
     /// after the group did, without a word that could be waited for.
-    pub async fn close(self) {
+    pub(super) async fn close(self) {
         const PATIENCE: u32 = 200;
         for _ in 0..PATIENCE {
             if Arc::strong_count(&self.shared) == 1 {
@@ -368,7 +372,7 @@ impl Log {
     }
 
     /// Writes the commit mark, which otherwise waits for the next append.
-    pub async fn flush(&self) -> Result<(), LogError> {
+    pub(super) async fn flush(&self) -> Result<(), LogError> {
         let mark = |shared: &Shared| {
             let committed = *shared.committed();
             shared.disk.append(&[], committed)
@@ -378,7 +382,7 @@ impl Log {
     }
 
     /// Writes the file anew, without the bytes of purged and truncated entries.
-    pub async fn rewrite(&self) -> Result<(), LogError> {
+    pub(super) async fn rewrite(&self) -> Result<(), LogError> {
         self.settled(|shared| shared.disk.rewrite()).await.map_err(|fault| self.error(fault))
     }
 
@@ -445,7 +449,7 @@ impl Log {
 
 impl Log {
     /// Every entry from `first` on.
-    pub async fn read_from(&self, first: u64) -> Result<Vec<Entry>, LogError> {
+    pub(super) async fn read_from(&self, first: u64) -> Result<Vec<Entry>, LogError> {
         let read = self.settled(move |shared| shared.disk.read(first, u64::MAX, u64::MAX)).await;
         read.map_err(|fault| self.error(fault))
     }

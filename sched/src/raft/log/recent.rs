@@ -14,7 +14,7 @@ pub(super) struct Recent {
 }
 
 impl Recent {
-    pub fn push(&mut self, entry: Entry, bytes: u64) {
+    pub(super) fn push(&mut self, entry: Entry, bytes: u64) {
         self.bytes += bytes;
         if let Some((_, old)) = self.entries.insert(entry.log_id.index, (entry, bytes)) {
             self.bytes -= old;
@@ -26,7 +26,7 @@ impl Recent {
         }
     }
 
-    pub fn forget(&mut self, range: impl RangeBounds<u64>) {
+    pub(super) fn forget(&mut self, range: impl RangeBounds<u64>) {
         let gone: Vec<u64> = self.entries.range(range).map(|(index, _)| *index).collect();
         for index in gone {
             if let Some((_, bytes)) = self.entries.remove(&index) {
@@ -36,7 +36,7 @@ impl Recent {
     }
 
     /// The entries of a half-open range, at least one, until `limit_bytes`; `None` if not all of them are here.
-    pub fn read(&self, start: u64, end: u64, limit_bytes: u64) -> Option<Vec<Entry>> {
+    pub(super) fn read(&self, start: u64, end: u64, limit_bytes: u64) -> Option<Vec<Entry>> {
         let (mut entries, mut bytes) = (Vec::new(), 0);
         for index in start..end {
             let (entry, size) = self.entries.get(&index)?;

@@ -53,38 +53,38 @@ pub(super) struct Port {
 }
 
 impl Hub {
-    pub fn port(self: &Arc<Self>, me: &str) -> Arc<dyn Network> {
+    pub(super) fn port(self: &Arc<Self>, me: &str) -> Arc<dyn Network> {
         Arc::new(Port { hub: self.clone(), me: me.into() })
     }
 
-    pub fn put(&self, me: &str, group: &Group) {
+    pub(super) fn put(&self, me: &str, group: &Group) {
         self.groups.lock().unwrap().insert(me.into(), group.clone());
     }
 
-    pub fn take(&self, me: &str) -> Option<Group> {
+    pub(super) fn take(&self, me: &str) -> Option<Group> {
         self.groups.lock().unwrap().remove(me)
     }
 
     /// Takes a node's cable out.
-    pub fn cut(&self, peer: &str) {
+    pub(super) fn cut(&self, peer: &str) {
         self.cut.lock().unwrap().insert(peer.into());
     }
 
-    pub fn heal(&self, peer: &str) {
+    pub(super) fn heal(&self, peer: &str) {
         self.cut.lock().unwrap().remove(peer);
     }
 
     /// From now on every frame travels for this long.
-    pub fn delay(&self, one_way: Duration) {
+    pub(super) fn delay(&self, one_way: Duration) {
         *self.delay.lock().unwrap() = one_way;
     }
 
     /// From now on a kilobyte takes so long.
-    pub fn slow_down(&self, kilobyte: Duration) {
+    pub(super) fn slow_down(&self, kilobyte: Duration) {
         *self.pace.lock().unwrap() = kilobyte;
     }
 
-    pub fn overload(&self, backlog: Duration) {
+    pub(super) fn overload(&self, backlog: Duration) {
         *self.backlog.lock().unwrap() = backlog;
     }
 
@@ -138,7 +138,7 @@ pub(super) struct Bench {
 }
 
 impl Bench {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             hub: Arc::default(),
             dir: tempfile::tempdir().unwrap(),
@@ -147,11 +147,11 @@ impl Bench {
         }
     }
 
-    pub fn dir(&self, peer: &str) -> PathBuf {
+    pub(super) fn dir(&self, peer: &str) -> PathBuf {
         self.dir.path().join(peer)
     }
 
-    pub fn config(&self, peer: &str) -> GroupConfig {
+    pub(super) fn config(&self, peer: &str) -> GroupConfig {
         let timings = Timings {
             propose_deadline: Duration::from_secs(20),
             change_deadline: PATIENCE,
@@ -167,12 +167,12 @@ impl Bench {
         }
     }
 
-    pub fn view(&mut self, peer: &str) -> View {
+    pub(super) fn view(&mut self, peer: &str) -> View {
         self.views.entry(peer.into()).or_default().clone()
     }
 
     /// A founder that leads.
-    pub async fn found(&mut self, peer: &str) -> Group {
+    pub(super) async fn found(&mut self, peer: &str) -> Group {
         let (config, port, view) = (self.config(peer), self.hub.port(peer), self.view(peer));
         let group = Group::found(config, port, view, group_id(), 1).await.unwrap();
         self.hub.put(peer, &group);
@@ -180,7 +180,7 @@ impl Bench {
         group
     }
 
-    pub async fn join(&mut self, peer: &str, leader: &str) -> Group {
+    pub(super) async fn join(&mut self, peer: &str, leader: &str) -> Group {
         let (config, port, view) = (self.config(peer), self.hub.port(peer), self.view(peer));
         let group = Group::join(config, port, view, group_id(), 1, set(&[leader])).await.unwrap();
         self.hub.put(peer, &group);
@@ -188,7 +188,7 @@ impl Bench {
     }
 
     /// `a` and the others as voters, `a` leading.
-    pub async fn cluster(&mut self, others: &[&str]) -> BTreeMap<String, Group> {
+    pub(super) async fn cluster(&mut self, others: &[&str]) -> BTreeMap<String, Group> {
         let leader = self.found("a").await;
         let mut groups = BTreeMap::from([("a".to_owned(), leader.clone())]);
         for peer in others {
@@ -199,7 +199,7 @@ impl Bench {
     }
 
     /// Stops a node's group as if it had crashed, as far as the others can tell.
-    pub async fn kill(&mut self, peer: &str) {
+    pub(super) async fn kill(&mut self, peer: &str) {
         self.hub.cut(peer);
         if let Some(group) = self.hub.take(peer) {
             group.stop().await;
@@ -207,7 +207,7 @@ impl Bench {
     }
 
     /// Starts it again with an empty view.
-    pub async fn restart(&mut self, peer: &str) -> Group {
+    pub(super) async fn restart(&mut self, peer: &str) -> Group {
         self.views.insert(peer.into(), View::default());
         let (config, port, view) = (self.config(peer), self.hub.port(peer), self.view(peer));
         let group = Group::resume(config, port, view).await.unwrap().expect("a group is on the disk");
@@ -216,7 +216,7 @@ impl Bench {
         group
     }
 
-    pub async fn end(self, groups: impl IntoIterator<Item = Group>) {
+    pub(super) async fn end(self, groups: impl IntoIterator<Item = Group>) {
         for group in groups {
             group.stop().await;
         }

@@ -31,7 +31,7 @@ use crate::controller::node;
 pub(super) struct Rejection {
     pub reasons: Vec<String>,
     /// Whether it could if other pods went away.
-    pub resolvable: bool,
+    pub(crate) resolvable: bool,
 }
 
 impl Rejection {

@@ -25,7 +25,7 @@ const CONSIDERED: &str = "lastConsideredTime";
 /// The schedules and the time zone that the status's times belong to.
 const TIMETABLE: &str = "lastUsedSchedule";
 
-pub struct CronController;
+pub(crate) struct CronController;
 
 impl Controller for CronController {
     fn name(&self) -> &'static str {

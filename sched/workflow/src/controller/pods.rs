@@ -13,7 +13,7 @@ use serde::Deserialize;
 /// Argo's default for `deleteDelayDuration`.
 const DELETE_DELAY: Millis = 5_000;
 
-pub struct PodCleaner;
+pub(crate) struct PodCleaner;
 
 impl Controller for PodCleaner {
     fn name(&self) -> &'static str {

@@ -26,7 +26,7 @@ const COOLDOWN_PER_NODE: Duration = Duration::from_millis(1);
 const FREE_NODES: u64 = 16;
 const FREE_NODES_PER_WRITE: u64 = 8;
 
-pub struct WorkflowController {
+pub(crate) struct WorkflowController {
     pub rules: Arc<dyn ApiRules>,
 }
 

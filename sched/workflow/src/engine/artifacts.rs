@@ -15,7 +15,7 @@ const DEFAULT_REPOSITORY: &str = "workflows.argoproj.io/default-artifact-reposit
 const DEFAULT_KEY_FORMAT: &str = "{{workflow.name}}/{{pod.name}}";
 
 /// Gives a program the settings that its `artifactRepositoryRef` names. The bucket's key is the `keyFormat`.
-pub fn add_repository(records: Records, rules: &dyn ApiRules, program: &mut Program) -> Outcome {
+pub(crate) fn add_repository(records: Records, rules: &dyn ApiRules, program: &mut Program) -> Outcome {
     let Some(reference) = &program.spec.artifact_repository_ref else { return Ok(()) };
     let name = reference.config_map.as_deref().unwrap_or("artifact-repositories");
     let map = records.store.get(&Key::new(CONFIG_MAPS, &records.key.namespace, name));

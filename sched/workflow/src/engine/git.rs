@@ -15,12 +15,12 @@ const DIRECTORY: &str = "/git";
 const NOBODY: u32 = 65534;
 
 /// The fields of an input's `git` source, if it has one.
-pub fn source(input: &Artifact) -> Option<Value> {
+pub(super) fn source(input: &Artifact) -> Option<Value> {
     Git::in_url(input.url.as_deref()?)
 }
 
 /// Where a Git input is in its volume.
-pub fn sub_path(input: &Artifact) -> String {
+pub(super) fn sub_path(input: &Artifact) -> String {
     match input.sub_path.as_deref().map(|below| below.trim_matches('/')) {
         None | Some("") => input.name.clone(),
         Some(below) => format!("{}/{below}", input.name),
@@ -28,7 +28,7 @@ pub fn sub_path(input: &Artifact) -> String {
 }
 
 /// `None` without Git inputs. It runs as `main` does, in a pod with this `spec`.
-pub fn container(inputs: &[Artifact], main: &Value, spec: &Value) -> Outcome<Option<Value>> {
+pub(super) fn container(inputs: &[Artifact], main: &Value, spec: &Value) -> Outcome<Option<Value>> {
     let mut script = String::new();
     let mut env = Vec::new();
     for (index, input) in inputs.iter().enumerate() {

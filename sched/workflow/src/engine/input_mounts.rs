@@ -7,7 +7,7 @@ use crate::task::{GIT_VOLUME, INPUTS_VOLUME};
 use serde_json::{Value, json};
 use std::path::Path;
 
-pub fn mount(input: &Artifact) -> Value {
+pub(super) fn mount(input: &Artifact) -> Value {
     match git::source(input) {
         Some(_) => json!({"name": GIT_VOLUME, "mountPath": input.path, "subPath": git::sub_path(input)}),
         None => json!({"name": INPUTS_VOLUME, "mountPath": input.path, "subPath": input.name}),
@@ -27,7 +27,7 @@ fn nested(mounts: &[Value]) -> impl Iterator<Item = (&Value, &Value, &Path)> {
 }
 
 /// The mounts that show an init container or a sidecar the inputs inside the volumes that it shares with `main`.
-pub fn for_helper(main: &[Value], helper: &[Value]) -> Vec<Value> {
+pub(crate) fn for_helper(main: &[Value], helper: &[Value]) -> Vec<Value> {
     let shared = nested(main).filter_map(|(input, outer, below)| {
         let is_same =
             |own: &&Value| ["name", "subPath", "subPathExpr"].iter().all(|field| own[field] == outer[field]);

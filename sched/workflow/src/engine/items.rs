@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 const LABEL_BYTES: usize = 256;
 
 #[derive(Clone, Default)]
-pub struct Item {
+pub(super) struct Item {
     /// The item, or each field of a map, is a string wherever its parsed value would print differently.
     value: Value,
     /// The JSON of a map with such a field.
@@ -25,7 +25,7 @@ impl From<Value> for Item {
 
 impl Item {
     /// The items of a JSON list.
-    pub fn parse_list(json: &str) -> serde_json::Result<Vec<Self>> {
+    pub(super) fn parse_list(json: &str) -> serde_json::Result<Vec<Self>> {
         serde_json::from_str::<Vec<&RawValue>>(json)?.into_iter().map(Self::parse).collect()
     }
 
@@ -42,22 +42,22 @@ impl Item {
     }
 
     /// `{{item}}`
-    pub fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         self.whole.clone().unwrap_or_else(|| print(&self.value))
     }
 
     /// `{{item.KEY}}`
-    pub fn field(&self, key: &str) -> Option<String> {
+    pub(super) fn field(&self, key: &str) -> Option<String> {
         self.value.get(key).map(print)
     }
 
     /// Its size in a JSON list.
-    pub fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         1 + self.whole.as_ref().map_or_else(|| self.value.to_string().len(), String::len)
     }
 
     /// What the item adds to its task's name: `(0:value)` or `(0:key:value,…)`.
-    pub fn label(&self, index: usize) -> String {
+    pub(super) fn label(&self, index: usize) -> String {
         let text = match &self.value {
             Value::Object(map) => {
                 let mut fields: Vec<_> =
@@ -72,7 +72,7 @@ impl Item {
 }
 
 /// The record of a loop's items.
-pub fn to_record(list: Vec<Item>) -> Value {
+pub(crate) fn to_record(list: Vec<Item>) -> Value {
     let mut texts = Map::new();
     let mut values = Vec::new();
     for (index, item) in list.into_iter().enumerate() {
@@ -86,11 +86,11 @@ pub fn to_record(list: Vec<Item>) -> Value {
     record
 }
 
-pub fn count(record: &Value) -> usize {
+pub(super) fn count(record: &Value) -> usize {
     items(&record["items"]).len()
 }
 
-pub fn get(record: &Value, index: usize) -> Option<Item> {
+pub(super) fn get(record: &Value, index: usize) -> Option<Item> {
     let whole = record["texts"][index.to_string()].as_str().map(Into::into);
     Some(Item { value: record["items"].get(index)?.clone(), whole })
 }
@@ -106,7 +106,7 @@ fn exact(raw: &RawValue) -> serde_json::Result<Value> {
 }
 
 /// The text without the spaces between its tokens, if it is JSON.
-pub fn as_json(text: &str) -> Option<String> {
+pub(super) fn as_json(text: &str) -> Option<String> {
     serde_json::from_str::<&RawValue>(text).ok().map(|raw| without_spaces(raw.get()))
 }
 

@@ -197,7 +197,7 @@ fn sequence(env: &Env, sequence: &Sequence) -> Outcome<Vec<Item>> {
 }
 
 /// Formats a number by a `printf` format with one verb.
-pub fn format_number(format: &str, number: i64) -> Outcome<String> {
+pub(crate) fn format_number(format: &str, number: i64) -> Outcome<String> {
     let invalid = || format!("the format {format:?} needs one verb such as %d, %03d or %02X");
     let (before, rest) = format.split_once('%').ok_or_else(invalid)?;
     let verb = rest.trim_start_matches(|c: char| c.is_ascii_digit());

@@ -77,7 +77,7 @@ pub(crate) struct Pass<'a> {
 }
 
 impl<'a> Pass<'a> {
-    pub fn new(
+    pub(crate) fn new(
         records: Records<'a>,
         program: &'a Program,
         arguments: &'a Values,
@@ -105,7 +105,7 @@ impl<'a> Pass<'a> {
     }
 
     /// Returns the new state of the run, the writes that must be committed with it, and when to look again.
-    pub fn run(mut self) -> (Run, Vec<Write>, Plan) {
+    pub(crate) fn run(mut self) -> (Run, Vec<Write>, Plan) {
         if let Err(why) = self.advance_workflow() {
             self.conclude(Phase::Error, Some(why));
         }

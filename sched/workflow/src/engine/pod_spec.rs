@@ -192,7 +192,7 @@ fn main_containers(env: &Env, node: &Node, template: &Template) -> Outcome<Vec<V
 }
 
 /// The containers of a set that others depend on, in an order that satisfies the dependencies.
-pub fn container_order(set: &ContainerSet) -> Outcome<Vec<usize>> {
+pub(crate) fn container_order(set: &ContainerSet) -> Outcome<Vec<usize>> {
     let position = |name: &Value| {
         let found = set.containers.iter().position(|container| container.get("name") == Some(name));
         found.ok_or_else(|| format!("dependency {name} is not defined"))

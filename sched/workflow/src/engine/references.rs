@@ -15,7 +15,7 @@ const ROOTS: [&str; 10] =
     ["workflow", "inputs", "outputs", "steps", "tasks", "item", "pod", "node", "retries", "lastRetry"];
 
 #[derive(Clone, Copy)]
-pub enum Parameters {
+pub(super) enum Parameters {
     /// The workflow's arguments.
     Global,
     /// A template's inputs.

@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-pub const HOSTNAME: &str = "kubernetes.io/hostname";
+pub(super) const HOSTNAME: &str = "kubernetes.io/hostname";
 /// How many earlier attempts `retryStrategy.affinity` looks at.
 const REMEMBERED_ATTEMPTS: u32 = 100;
 /// How often a sidecar that fails at its start is restarted before the step fails. The back-off makes that a few minutes.
@@ -82,7 +82,7 @@ fn is_available(host: &Value) -> bool {
 }
 
 /// The name and the last end of a container that has failed in the last attempt that `limit` allows.
-pub fn exhausted(pod: &Value, limit: u64) -> Option<(&str, &Value)> {
+pub(super) fn exhausted(pod: &Value, limit: u64) -> Option<(&str, &Value)> {
     let lists = ["initContainerStatuses", "containerStatuses"].map(|list| items(&pod["status"][list]));
     let mut statuses = lists.into_iter().flatten().filter(|status| !is_sidecar(pod, status));
     statuses.find_map(|status| last_failure(status, limit))

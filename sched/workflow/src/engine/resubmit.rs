@@ -13,7 +13,7 @@ fn original_key(records: Records) -> Option<Key> {
 }
 
 /// Fails if the workflow names an original whose steps are not stored.
-pub fn check_original(records: Records) -> Outcome {
+pub(crate) fn check_original(records: Records) -> Outcome {
     match original_key(records) {
         Some(key) if Records::of(records.store, &key).and_then(|original| original.run()).is_none() => Err(
             format!("{MEMOIZED_FROM}: the steps of {} are not stored: resubmit without --memoized", key.name),

@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// When to retry what a quota or a missing ServiceAccount forbade.
 pub(super) const FORBIDDEN_WAIT: Millis = 5_000;
 
-pub struct Beginning {
+pub(crate) struct Beginning {
     /// The frozen program and arguments.
     pub writes: Vec<Write>,
     /// What to merge into the Workflow.
@@ -28,7 +28,7 @@ pub struct Beginning {
     pub warnings: Vec<Invalid>,
 }
 
-pub fn begin(records: Records, rules: &dyn ApiRules, now: Millis) -> Outcome<Beginning> {
+pub(crate) fn begin(records: Records, rules: &dyn ApiRules, now: Millis) -> Outcome<Beginning> {
     let source = Source::gather(records.store, &records.key.namespace, &records.workflow.value()["spec"]);
     let program = source.and_then(Program::try_from);
     let program = program.and_then(|program| Ok((validate::program(&program, Usage::Run)?, program)));

@@ -9,18 +9,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A steps or DAG node during one pass. All its tasks are polled before any is started, so the counts are whole.
-pub struct Frame<'a> {
+pub(super) struct Frame<'a> {
     pub group: &'a Node,
     pub template: &'a Template,
     pub halt: Option<String>,
     /// Tasks and loop items that are unfinished, or whose hooks are.
     pub running: u64,
-    pub has_failure: bool,
+    pub(crate) has_failure: bool,
 }
 
 impl Frame<'_> {
     /// Why no further task or item may start.
-    pub fn closed(&self) -> Option<&str> {
+    pub(super) fn closed(&self) -> Option<&str> {
         let fails_fast = self.template.fail_fast && self.has_failure;
         self.halt
             .as_deref()
@@ -28,7 +28,7 @@ impl Frame<'_> {
     }
 }
 
-pub enum State {
+pub(super) enum State {
     Absent,
     Open(Arc<Node>),
     /// Done, and so are its hooks.
@@ -36,12 +36,12 @@ pub enum State {
 }
 
 impl State {
-    pub fn settled(&self) -> Option<&Node> {
+    pub(super) fn settled(&self) -> Option<&Node> {
         if let Self::Settled(node) = self { Some(node) } else { None }
     }
 }
 
-pub fn task_path(parent: &str, task: &Task) -> String {
+pub(crate) fn task_path(parent: &str, task: &Task) -> String {
     format!("{parent}.{}", task.name)
 }
 

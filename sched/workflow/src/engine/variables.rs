@@ -18,15 +18,15 @@ const WHOLE: &str = "*";
 
 /// Where a tag stands: in the template of a node, perhaps in one item of a loop.
 #[derive(Clone, Copy)]
-pub struct Scope<'a> {
+pub(super) struct Scope<'a> {
     pub node: Option<&'a Node>,
     pub item: Option<&'a Item>,
 }
 
 impl<'a> Scope<'a> {
-    pub const GLOBAL: Self = Self { node: None, item: None };
+    pub(super) const GLOBAL: Self = Self { node: None, item: None };
 
-    pub fn of(node: &'a Node) -> Self {
+    pub(super) fn of(node: &'a Node) -> Self {
         Self { node: Some(node), item: None }
     }
 }

@@ -4,7 +4,7 @@ use super::functions::Function;
 use super::operators::Operator;
 use super::value::Value;
 
-pub enum Expr {
+pub(super) enum Expr {
     Literal(Value),
     /// A variable of the workflow: the first part of its dotted name, and the keys that follow.
     Variable(String, Vec<Expr>),
@@ -30,25 +30,25 @@ pub enum Expr {
 
 /// A function, and the one of its names that the expression uses.
 #[derive(Clone, Copy)]
-pub struct Callee {
+pub(super) struct Callee {
     pub name: &'static str,
     pub function: &'static Function,
 }
 
-pub struct Link {
+pub(super) struct Link {
     pub operator: Operator,
     /// As in `not in`.
-    pub negated: bool,
+    pub(crate) negated: bool,
     pub right: Expr,
 }
 
-pub enum Statement {
+pub(super) enum Statement {
     Let(Expr),
     Discard(Expr),
 }
 
 impl Expr {
-    pub fn member(mut self, key: Self) -> Self {
+    pub(super) fn member(mut self, key: Self) -> Self {
         match &mut self {
             Self::Variable(_, keys) | Self::Members(_, keys) => keys.push(key),
             _ => return Self::Members(Box::new(self), vec![key]),
@@ -57,7 +57,7 @@ impl Expr {
     }
 
     /// The dotted names of the variables that it reads, up to the first key that is computed.
-    pub fn variables(&self) -> Vec<String> {
+    pub(super) fn variables(&self) -> Vec<String> {
         let name = |expr: &Self| {
             let Self::Variable(root, keys) = expr else { return None };
             let known = keys.iter().map_while(|key| Some(key.literal()?.text()?.to_owned()));
@@ -67,7 +67,7 @@ impl Expr {
     }
 
     /// This expression and all that it contains.
-    pub fn nodes(&self) -> Vec<&Self> {
+    pub(super) fn nodes(&self) -> Vec<&Self> {
         let mut nodes = Vec::new();
         let mut unread = vec![self];
         while let Some(expr) = unread.pop() {
@@ -96,7 +96,7 @@ impl Expr {
     }
 
     /// The value of a literal. Lists and maps are given without their contents.
-    pub fn literal(&self) -> Option<Value> {
+    pub(super) fn literal(&self) -> Option<Value> {
         match self {
             Self::Literal(value) => Some(value.clone()),
             Self::List(_) => Some(Value::List(Vec::new())),

@@ -1,8 +1,8 @@
 //! Durations in Go's notation, such as `-1h30m0.5s`. They count nanoseconds.
 
-pub const SECOND: i64 = 1_000_000_000;
-pub const MINUTE: i64 = 60 * SECOND;
-pub const HOUR: i64 = 60 * MINUTE;
+pub(super) const SECOND: i64 = 1_000_000_000;
+pub(super) const MINUTE: i64 = 60 * SECOND;
+pub(super) const HOUR: i64 = 60 * MINUTE;
 
 const UNITS: [(&str, i64); 8] = [
     ("ns", 1),
@@ -16,7 +16,7 @@ const UNITS: [(&str, i64); 8] = [
 ];
 
 /// Also reads what a workflow's own fields accept, such as a plain number of seconds.
-pub fn parse(text: &str) -> Option<i64> {
+pub(super) fn parse(text: &str) -> Option<i64> {
     strict(text).or_else(|| crate::time::parse_duration(text).ok()?.checked_mul(1_000_000))
 }
 
@@ -40,7 +40,7 @@ fn strict(text: &str) -> Option<i64> {
     }
 }
 
-pub fn format(nanoseconds: i64) -> String {
+pub(super) fn format(nanoseconds: i64) -> String {
     let sign = if nanoseconds < 0 { "-" } else { "" };
     let length = nanoseconds.unsigned_abs();
     let [hour, minute] = [HOUR, MINUTE].map(i64::unsigned_abs);

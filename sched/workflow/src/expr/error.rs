@@ -2,10 +2,10 @@
 
 use crate::limits::{MAX_EXPRESSION_BYTES, MAX_EXPRESSION_DEPTH};
 
-pub type Result<T, E = Error> = std::result::Result<T, E>;
+pub(super) type Result<T, E = Error> = std::result::Result<T, E>;
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(super) enum Error {
     /// The message of `Env::charge`.
     #[error("{0}")]
     Budget(String),
@@ -51,7 +51,7 @@ pub enum Error {
 }
 
 impl Error {
-    pub fn malformed(text: &str, expected: impl Into<String>) -> Self {
+    pub(super) fn malformed(text: &str, expected: impl Into<String>) -> Self {
         Self::Malformed { text: super::clip(text, 60).into(), expected: expected.into() }
     }
 }

@@ -15,22 +15,22 @@ use std::cell::{Cell, RefCell};
 /// Pipes and methods make a tree deeper than its source is nested.
 const MAX_RECURSION: usize = 4 * MAX_EXPRESSION_DEPTH;
 
-pub struct Evaluator<'a> {
+pub(super) struct Evaluator<'a> {
     pub env: &'a Env<'a>,
     locals: RefCell<Vec<Value>>,
     depth: Cell<usize>,
 }
 
 impl<'a> Evaluator<'a> {
-    pub fn new(env: &'a Env<'a>) -> Self {
+    pub(super) fn new(env: &'a Env<'a>) -> Self {
         Self { env, locals: RefCell::default(), depth: Cell::new(0) }
     }
 
-    pub fn eval(&self, expr: &Expr) -> Result<Value> {
+    pub(super) fn eval(&self, expr: &Expr) -> Result<Value> {
         self.eval_as(expr, Form::Whole)
     }
 
-    pub fn eval_as(&self, expr: &Expr, form: Form) -> Result<Value> {
+    pub(crate) fn eval_as(&self, expr: &Expr, form: Form) -> Result<Value> {
         if self.depth.replace(self.depth.get() + 1) >= MAX_RECURSION {
             return Err(Error::TooDeep);
         }
@@ -41,7 +41,7 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Evaluates a predicate with its `#` names bound.
-    pub fn eval_with(&self, expr: &Expr, bound: impl IntoIterator<Item = Value>) -> Result<Value> {
+    pub(crate) fn eval_with(&self, expr: &Expr, bound: impl IntoIterator<Item = Value>) -> Result<Value> {
         let outer = self.locals.borrow().len();
         self.locals.borrow_mut().extend(bound);
         let value = self.eval(expr);

@@ -18,7 +18,7 @@ const MAX_MARKS: [(&str, usize, &str); 6] = [
 ];
 
 /// Queries a document. A path that can match several values gives a list.
-pub fn query(document: &Json, path: &str) -> Result<Json> {
+pub(super) fn query(document: &Json, path: &str) -> Result<Json> {
     if path.len() > MAX_PATH_BYTES {
         return Err(Error::Limit { limit: MAX_PATH_BYTES, unit: "bytes in a JSONPath" });
     }

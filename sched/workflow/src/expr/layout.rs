@@ -4,7 +4,7 @@ use k8s_openapi::jiff::civil::{Date, DateTime, Time};
 use k8s_openapi::jiff::tz::{Offset, TimeZone};
 use k8s_openapi::jiff::{ToSpan, Zoned};
 
-pub const RFC3339_NANO: &str = "2006-01-02T15:04:05.999999999Z07:00";
+pub(crate) const RFC3339_NANO: &str = "2006-01-02T15:04:05.999999999Z07:00";
 
 const MONTHS: [&str; 12] = [
     "January",
@@ -68,16 +68,16 @@ fn leading_digits(text: &str, most: usize) -> &str {
     &text[..text.bytes().take(most).take_while(u8::is_ascii_digit).count()]
 }
 
-pub fn month(time: &Zoned) -> (i8, &'static str) {
+pub(super) fn month(time: &Zoned) -> (i8, &'static str) {
     (time.month(), MONTHS[time.month() as usize - 1])
 }
 
-pub fn weekday(time: &Zoned) -> (i8, &'static str) {
+pub(crate) fn weekday(time: &Zoned) -> (i8, &'static str) {
     let number = time.weekday().to_sunday_zero_offset();
     (number, WEEKDAYS[number as usize])
 }
 
-pub fn format(time: &Zoned, layout: &str) -> String {
+pub(super) fn format(time: &Zoned, layout: &str) -> String {
     let text = |part| match part {
         Part::Literal(c) => c.into(),
         Part::Element(element) => format_element(time, element),
@@ -126,14 +126,14 @@ fn format_element(time: &Zoned, element: &str) -> String {
 }
 
 /// The time at which a zone's clocks show `clock`. Where they skip or repeat it, the choice is Go's.
-pub fn resolve(clock: DateTime, zone: &TimeZone) -> Option<Zoned> {
+pub(super) fn resolve(clock: DateTime, zone: &TimeZone) -> Option<Zoned> {
     let guess = zone.to_offset(Offset::UTC.to_timestamp(clock).ok()?);
     let offset = zone.to_offset(guess.to_timestamp(clock).ok()?);
     Some(offset.to_timestamp(clock).ok()?.to_zoned(zone.clone()))
 }
 
 /// Reads a time. It is in `zone` unless the text has a zone of its own.
-pub fn parse(text: &str, layout: &str, zone: &TimeZone) -> Option<Zoned> {
+pub(super) fn parse(text: &str, layout: &str, zone: &TimeZone) -> Option<Zoned> {
     let mut reader = Reader { rest: text, ..Reader::default() };
     let mut parts = parts(layout).peekable();
     while let Some(part) = parts.next() {

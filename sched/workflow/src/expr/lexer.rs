@@ -5,7 +5,7 @@ use super::value::Value;
 use crate::limits::MAX_EXPRESSION_BYTES;
 
 #[derive(Debug)]
-pub enum Token {
+pub(super) enum Token {
     Literal(Value),
     /// A name, a keyword, or `#` with the name that follows it.
     Word(String),
@@ -25,12 +25,12 @@ const SYMBOLS: &[&str] = &[
     "<", ">", "!", "?", ":", ".", ",", "(", ")", "[", "]", "{", "}", "|", "=", ";",
 ];
 
-pub fn tokens(source: &str) -> Result<Vec<Token>> {
+pub(super) fn tokens(source: &str) -> Result<Vec<Token>> {
     scan(source, Dialect::Expression)
 }
 
 /// Rewrites the `when` dialect to the expression language: bare words become strings, `IN (…)` a list test.
-pub fn when_tokens(source: &str) -> Result<Vec<Token>> {
+pub(crate) fn when_tokens(source: &str) -> Result<Vec<Token>> {
     let mut rewritten = Vec::new();
     let mut closers = Vec::new();
     for token in scan(source, Dialect::When)? {

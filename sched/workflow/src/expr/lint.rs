@@ -5,7 +5,7 @@ use super::error::Error;
 use super::operators::Operator;
 
 #[derive(Debug, thiserror::Error)]
-pub enum Lint {
+pub(super) enum Lint {
     #[error("a call fails if it is evaluated: {0}")]
     WrongCall(Error),
     #[error(
@@ -15,7 +15,7 @@ pub enum Lint {
     ItemsAsText,
 }
 
-pub fn lints(expr: &Expr) -> impl Iterator<Item = Lint> {
+pub(crate) fn lints(expr: &Expr) -> impl Iterator<Item = Lint> {
     expr.nodes().into_iter().filter_map(|node| match node {
         Expr::Call(callee, arguments) | Expr::OptionalCall(callee, arguments) => {
             callee.check(arguments).err().map(Lint::WrongCall)

@@ -7,7 +7,7 @@ use super::{Env, STEP_COST};
 use k8s_openapi::jiff::{SignedDuration, Zoned};
 
 #[derive(Clone, Copy, PartialEq)]
-pub enum Operator {
+pub(super) enum Operator {
     Or,
     And,
     Equal,
@@ -35,8 +35,8 @@ pub enum Operator {
 use Operator::*;
 
 /// The precedences at which the operands of `!` and of a sign end.
-pub const PRODUCT: u8 = 6;
-pub const POWER: u8 = 7;
+pub(crate) const PRODUCT: u8 = 6;
+pub(super) const POWER: u8 = 7;
 
 const PRECEDENCE: &[(u8, &[(&str, Operator)])] = &[
     (1, &[("||", Or), ("or", Or)]),
@@ -53,18 +53,18 @@ const PRECEDENCE: &[(u8, &[(&str, Operator)])] = &[
 
 impl Operator {
     /// The operator with this symbol, and its precedence.
-    pub fn find(symbol: &str) -> Option<(Self, u8)> {
+    pub(super) fn find(symbol: &str) -> Option<(Self, u8)> {
         PRECEDENCE.iter().find_map(|(level, operators)| {
             operators.iter().find(|(known, _)| *known == symbol).map(|(_, operator)| (*operator, *level))
         })
     }
 
     /// Whether it can be chained, as in `1 < x <= 3`.
-    pub fn is_ordering(self) -> bool {
+    pub(crate) fn is_ordering(self) -> bool {
         matches!(self, Less | Greater | AtMost | AtLeast)
     }
 
-    pub fn takes_text(self) -> bool {
+    pub(crate) fn takes_text(self) -> bool {
         matches!(self, Add | Matches | Mismatches | Contains | StartsWith | EndsWith)
     }
 
@@ -75,7 +75,7 @@ impl Operator {
     }
 
     /// Applies an operator that needs both of its operands.
-    pub fn apply(self, env: &Env, left: &Value, right: &Value) -> Result<Value> {
+    pub(super) fn apply(self, env: &Env, left: &Value, right: &Value) -> Result<Value> {
         let mismatch = || self.mismatch(left, right);
         let holds = |test: fn(std::cmp::Ordering) -> bool| match left.compare(right) {
             Some(order) => Ok(test(order)),
@@ -112,7 +112,7 @@ impl Operator {
 }
 
 /// Computes with numbers, times and durations. An overflow is an error.
-pub fn arithmetic(operator: Operator, left: &Value, right: &Value) -> Result<Value> {
+pub(crate) fn arithmetic(operator: Operator, left: &Value, right: &Value) -> Result<Value> {
     use Value::{Duration, Float, Int, Time};
     let mismatch = || operator.mismatch(left, right);
     let checked = |result: Option<i64>| result.ok_or_else(mismatch);
@@ -144,12 +144,12 @@ pub fn arithmetic(operator: Operator, left: &Value, right: &Value) -> Result<Val
     })
 }
 
-pub fn shift(time: &Zoned, nanoseconds: i64) -> Result<Zoned> {
+pub(super) fn shift(time: &Zoned, nanoseconds: i64) -> Result<Zoned> {
     time.checked_add(SignedDuration::from_nanos(nanoseconds)).map_err(|_| Error::OutOfRange("the time"))
 }
 
 /// The member that a path of keys leads to. It is nil if any of them is missing.
-pub fn member(of: &Value, keys: &[Value]) -> Value {
+pub(super) fn member(of: &Value, keys: &[Value]) -> Value {
     let found = keys.iter().try_fold(of, |of, key| match of.spelled() {
         Value::List(items) => items.get(usize::try_from(from_end(key.truncated()?, items.len())).ok()?),
         Value::Map(map) => map.get(&key.key().ok()?),
@@ -163,7 +163,7 @@ fn from_end(index: i64, length: usize) -> i64 {
 }
 
 /// Part of a list, or of a string's bytes. Negative bounds count from the end.
-pub fn slice(of: &Value, from: i64, to: i64) -> Result<Value> {
+pub(super) fn slice(of: &Value, from: i64, to: i64) -> Result<Value> {
     let bounds = |length| [from, to].map(|bound| from_end(bound, length).clamp(0, length as i64) as usize);
     if let Value::List(items) = of.spelled() {
         let [from, to] = bounds(items.len());
@@ -175,6 +175,6 @@ pub fn slice(of: &Value, from: i64, to: i64) -> Result<Value> {
 }
 
 /// The characters that lie wholly between two byte positions.
-pub fn bytes(text: &str, from: usize, to: usize) -> &str {
+pub(super) fn bytes(text: &str, from: usize, to: usize) -> &str {
     text.get(text.ceil_char_boundary(from)..text.floor_char_boundary(to)).unwrap_or_default()
 }

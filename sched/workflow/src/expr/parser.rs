@@ -10,7 +10,7 @@ use crate::limits::MAX_EXPRESSION_DEPTH;
 
 const MAX_LOCALS: usize = 256;
 
-pub fn parse(mut tokens: Vec<Token>) -> Result<Expr> {
+pub(super) fn parse(mut tokens: Vec<Token>) -> Result<Expr> {
     tokens.reverse();
     let mut parser = Parser { tokens, depth: 0, locals: Vec::new() };
     let expr = parser.sequence()?;

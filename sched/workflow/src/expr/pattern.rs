@@ -12,7 +12,7 @@ const COMPILING: usize = 256;
 const FOLDING: usize = 64 << 10;
 
 /// A pattern and the text that it was paid for.
-pub struct Pattern<'a> {
+pub(super) struct Pattern<'a> {
     env: &'a Env<'a>,
     regex: Regex,
     text: &'a str,
@@ -21,7 +21,7 @@ pub struct Pattern<'a> {
 }
 
 impl<'a> Pattern<'a> {
-    pub fn new(env: &'a Env<'a>, source: &str, text: &'a str) -> Result<Self> {
+    pub(super) fn new(env: &'a Env<'a>, source: &str, text: &'a str) -> Result<Self> {
         let invalid = |why: String| Error::malformed(source, format!("a valid regular expression: {why}"));
         env.spend_each(COMPILING, source.len())?;
         let translated = translate(source);
@@ -41,12 +41,12 @@ impl<'a> Pattern<'a> {
         Ok(Self { env, regex: regex.map_err(|error| invalid(last_line(&error)))?, text, weight })
     }
 
-    pub fn is_match(&self) -> bool {
+    pub(super) fn is_match(&self) -> bool {
         self.regex.is_match(self.text)
     }
 
     /// The first `most` matches.
-    pub fn matches(&self, most: usize) -> impl Iterator<Item = Result<Captures<'a>>> {
+    pub(super) fn matches(&self, most: usize) -> impl Iterator<Item = Result<Captures<'a>>> {
         self.regex.captures_iter(self.text).take(most).map(|groups| {
             // Each search may have read to the end of the text, though far faster than its worst case.
             let rest = self.text.len() - groups.get_match().start();

@@ -8,7 +8,7 @@ use std::fmt;
 
 /// The variants of JSON that Go's encoder writes.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Style {
+pub(super) enum Style {
     /// With `<`, `>` and `&` escaped.
     Compact,
     /// Compact, and indented by two spaces.
@@ -19,20 +19,20 @@ pub enum Style {
 
 impl Value {
     /// The text that a tag prints: strings and times bare, everything else as JSON.
-    pub fn printed(&self, env: &Env) -> Result<String> {
+    pub(super) fn printed(&self, env: &Env) -> Result<String> {
         match self.bare() {
             Some(text) => Ok(text),
             None => self.json_text(env, Style::Compact),
         }
     }
 
-    pub fn json_text(&self, env: &Env, style: Style) -> Result<String> {
+    pub(super) fn json_text(&self, env: &Env, style: Style) -> Result<String> {
         let mut writer = Writer { env, style, text: String::new() };
         writer.value(self, 0)?;
         Ok(writer.text)
     }
 
-    pub fn into_json(self) -> Result<Json> {
+    pub(crate) fn into_json(self) -> Result<Json> {
         Ok(match self {
             Self::Nil => Json::Null,
             Self::Bool(value) => value.into(),
@@ -60,7 +60,7 @@ impl Value {
     }
 
     /// The start of the value, for a message.
-    pub fn brief(&self) -> String {
+    pub(super) fn brief(&self) -> String {
         match self {
             Self::Nil => "nil".into(),
             Self::List(_) => "a list".into(),
@@ -70,7 +70,7 @@ impl Value {
     }
 
     /// The value as a key of a map.
-    pub fn key(&self) -> Result<String> {
+    pub(super) fn key(&self) -> Result<String> {
         match self {
             Self::List(_) | Self::Map(_) => Err(self.is_not("a string or a number as a key")),
             Self::Float(number) => Ok(number.to_string()),

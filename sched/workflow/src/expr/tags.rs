@@ -8,7 +8,7 @@ use serde_json::Value;
 const REQUIRED: [&str; 5] = ["steps.", "tasks.", "inputs.", "item.", "workflow."];
 
 /// The contents of the innermost tags in a text.
-pub fn tags(text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn tags(text: &str) -> impl Iterator<Item = &str> {
     let closed = text.split_inclusive("}}").filter_map(|part| part.strip_suffix("}}"));
     closed.filter_map(|part| Some(part.rsplit_once("{{")?.1.trim()))
 }
@@ -34,7 +34,7 @@ impl Env<'_> {
     }
 
     /// Renders every string and key in a JSON value.
-    pub fn render_json(&self, value: &Value) -> Result<Value, String> {
+    pub(crate) fn render_json(&self, value: &Value) -> Result<Value, String> {
         match value {
             Value::String(text) => self.render(text).map(Value::String),
             Value::Array(items) => items.iter().map(|item| self.render_json(item)).collect(),

@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 /// As deep as JSON is read. Every walk over a value recurses.
 const MAX_DEPTH: usize = 128;
 
-pub type List = Vec<Value>;
-pub type Map = BTreeMap<String, Value>;
+pub(super) type List = Vec<Value>;
+pub(super) type Map = BTreeMap<String, Value>;
 
 #[derive(Clone, Debug, Default)]
-pub enum Value {
+pub(super) enum Value {
     #[default]
     Nil,
     Bool(bool),
@@ -37,13 +37,13 @@ pub enum Value {
 /// A loop's item or one of its fields. It is a string, and where a string would fail or never match, the JSON
 /// value that the string spells.
 #[derive(Clone, Debug)]
-pub struct Item {
+pub(super) struct Item {
     pub text: String,
     pub spelled: Value,
 }
 
 impl Value {
-    pub fn item(text: String) -> Self {
+    pub(super) fn item(text: String) -> Self {
         match serde_json::from_str(&text) {
             Ok(Json::String(_)) | Err(_) => Self::Text(text),
             Ok(json) => Self::Item(Box::new(Item { text, spelled: json.into() })),
@@ -51,19 +51,19 @@ impl Value {
     }
 
     /// The value that an item spells, and any other value itself.
-    pub fn spelled(&self) -> &Self {
+    pub(super) fn spelled(&self) -> &Self {
         if let Self::Item(item) = self { &item.spelled } else { self }
     }
 
-    pub fn into_spelled(self) -> Self {
+    pub(crate) fn into_spelled(self) -> Self {
         if let Self::Item(item) = self { item.spelled } else { self }
     }
 
-    pub fn is_nil(&self) -> bool {
+    pub(crate) fn is_nil(&self) -> bool {
         matches!(self, Self::Nil)
     }
 
-    pub fn text(&self) -> Option<&str> {
+    pub(super) fn text(&self) -> Option<&str> {
         match self {
             Self::Text(text) => Some(text),
             Self::Item(item) => Some(&item.text),
@@ -71,7 +71,7 @@ impl Value {
         }
     }
 
-    pub fn int(&self) -> Option<i64> {
+    pub(super) fn int(&self) -> Option<i64> {
         match *self.spelled() {
             Self::Int(number) => Some(number),
             Self::Named(number, _) => Some(number.into()),
@@ -80,7 +80,7 @@ impl Value {
     }
 
     /// Any number, as a float.
-    pub fn float(&self) -> Option<f64> {
+    pub(super) fn float(&self) -> Option<f64> {
         match *self.spelled() {
             Self::Float(number) => Some(number),
             Self::Large(number) => Some(number as f64),
@@ -89,29 +89,29 @@ impl Value {
     }
 
     /// Any number in the range of integers, without its fraction.
-    pub fn truncated(&self) -> Option<i64> {
+    pub(super) fn truncated(&self) -> Option<i64> {
         let fits = |number: &f64| number.abs() < i64::MAX as f64;
         self.int().or_else(|| Some(self.float().filter(fits)? as i64))
     }
 
     /// An integer, or a float without a fraction, such as the result of `4 / 2`.
-    pub fn whole(&self) -> Option<i64> {
+    pub(super) fn whole(&self) -> Option<i64> {
         self.truncated().filter(|_| self.float().is_some_and(|number| number.fract() == 0.0))
     }
 
-    pub fn boolean(&self) -> Result<bool> {
+    pub(super) fn boolean(&self) -> Result<bool> {
         match self.spelled() {
             Self::Bool(value) => Ok(*value),
             _ => Err(self.is_not("true or false")),
         }
     }
 
-    pub fn is_not(&self, expected: &'static str) -> Error {
+    pub(crate) fn is_not(&self, expected: &'static str) -> Error {
         Error::Type { expected, found: self.brief() }
     }
 
     /// Whether Sprig takes the value as absent.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         match self {
             Self::Nil | Self::Bool(false) | Self::Duration(0) => true,
             Self::Text(text) => text.is_empty(),
@@ -123,7 +123,7 @@ impl Value {
     }
 
     /// The name that `type` gives.
-    pub fn type_name(&self) -> &'static str {
+    pub(super) fn type_name(&self) -> &'static str {
         match self {
             Self::Nil => "nil",
             Self::Bool(_) => "bool",
@@ -139,7 +139,7 @@ impl Value {
     }
 
     /// The cost of producing the value. Fails if the value is nested too deeply.
-    pub fn size(&self) -> Result<usize> {
+    pub(super) fn size(&self) -> Result<usize> {
         self.size_within(MAX_DEPTH).ok_or(Error::Limit { limit: MAX_DEPTH, unit: "nested lists and maps" })
     }
 
@@ -158,7 +158,7 @@ impl Value {
     }
 
     /// The order of two strings, numbers, times or durations.
-    pub fn compare(&self, other: &Self) -> Option<Ordering> {
+    pub(super) fn compare(&self, other: &Self) -> Option<Ordering> {
         if let Some((a, b)) = self.text().zip(other.text()) {
             return Some(a.cmp(b));
         }
@@ -191,7 +191,7 @@ impl PartialEq for Value {
 }
 
 /// The nanoseconds of a duration, which has a range of 292 years as in Go.
-pub fn nanoseconds(duration: SignedDuration) -> Result<i64> {
+pub(super) fn nanoseconds(duration: SignedDuration) -> Result<i64> {
     duration.as_nanos().try_into().map_err(|_| Error::OutOfRange("the duration"))
 }
 

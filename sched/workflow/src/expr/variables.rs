@@ -15,7 +15,7 @@ const TIME: &str = "$time";
 
 /// What a name such as `inputs.parameters` stands for.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Form {
+pub(super) enum Form {
     /// The map of its members.
     Whole,
     /// The JSON text that a tag prints, where only a string can be used.
@@ -23,7 +23,7 @@ pub enum Form {
 }
 
 /// A time, as a lookup gives it.
-pub fn time_value(at: Millis) -> Json {
+pub(crate) fn time_value(at: Millis) -> Json {
     json!({TIME: at})
 }
 

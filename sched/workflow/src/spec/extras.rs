@@ -23,14 +23,14 @@ const IGNORED: [(Place, &str); 7] = [
 const OPAQUE: [&str; 6] = ["withItems", "value", "default", "templates", "templateDefaults", "inline"];
 
 /// A spec or a template, divided by what becomes of its fields.
-pub struct Split {
+pub(crate) struct Split {
     /// What the typed struct decodes.
     pub typed: Value,
     /// The path of each field that has no effect, and the reason.
     pub ignored: Vec<(String, &'static str)>,
 }
 
-pub fn split(json: &Value) -> Split {
+pub(crate) fn split(json: &Value) -> Split {
     let mut typed = json.clone();
     let mut ignored = Vec::new();
     if let Some(fields) = typed.as_object_mut() {

@@ -25,18 +25,18 @@ schema! {
 }
 
 impl Git {
-    pub fn url(fields: &Value) -> String {
+    pub(crate) fn url(fields: &Value) -> String {
         format!("git:{fields}")
     }
 
     /// The fields that [`Self::url`] put into a URL.
-    pub fn in_url(url: &str) -> Option<Value> {
+    pub(crate) fn in_url(url: &str) -> Option<Value> {
         serde_json::from_str(&format!("{{{}", url.strip_prefix(PREFIX)?)).ok()
     }
 }
 
 /// The scheme and authority of a repository's URL.
-pub fn server(repo: &str) -> Result<String, String> {
+pub(crate) fn server(repo: &str) -> Result<String, String> {
     match repo.split_once("://") {
         Some((scheme @ ("https" | "http" | "git"), rest)) => {
             Ok(format!("{scheme}://{}", rest.split('/').next().unwrap_or_default()))

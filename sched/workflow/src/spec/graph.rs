@@ -70,7 +70,7 @@ fn needs_of(template: &Template, task: &Task) -> Result<BTreeSet<usize>, String>
 }
 
 /// Replaces each `task` or `task.Result` in a `depends` by `true` or `false`.
-pub fn depends_terms<'a>(
+pub(crate) fn depends_terms<'a>(
     depends: &'a str,
     mut holds: impl FnMut(&'a str, Option<&'a str>) -> bool,
 ) -> String {
@@ -89,7 +89,7 @@ pub fn depends_terms<'a>(
 }
 
 /// Orders the vertices so that each comes after those it needs. The error is a cycle.
-pub fn topological_order(needs: &[BTreeSet<usize>]) -> Result<Vec<usize>, Vec<usize>> {
+pub(crate) fn topological_order(needs: &[BTreeSet<usize>]) -> Result<Vec<usize>, Vec<usize>> {
     let (mut order, mut entered, mut done) = (Vec::new(), vec![false; needs.len()], vec![false; needs.len()]);
     for root in 0..needs.len() {
         let mut stack = vec![(root, needs[root].iter())];

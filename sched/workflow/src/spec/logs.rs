@@ -4,12 +4,12 @@ use super::{Spec, Template};
 use crate::task::{LOGS_SUFFIX, MAIN};
 
 /// The template's setting, or else the workflow's.
-pub fn are_archived(spec: &Spec, template: &Template) -> bool {
+pub(crate) fn are_archived(spec: &Spec, template: &Template) -> bool {
     template.archive_location.archive_logs.unwrap_or(spec.archive_logs)
 }
 
 /// A template's main containers, without those whose log has the name of a declared output.
-pub fn containers(template: &Template) -> Vec<&str> {
+pub(crate) fn containers(template: &Template) -> Vec<&str> {
     let mut names = match &template.container_set {
         Some(set) => set.containers.iter().filter_map(|container| container.get("name")?.as_str()).collect(),
         None => Vec::from_iter(template.is_pod().then_some(MAIN)),

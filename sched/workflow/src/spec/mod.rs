@@ -8,6 +8,7 @@ macro_rules! schema {
         $(#[$meta])*
         #[derive(Default, serde::Deserialize)]
         #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+        #[allow(missing_docs, unreachable_pub, reason = "these are Argo's types, and some serve only this crate")]
         pub struct $name { $($(#[$attribute])* pub $field: $type,)* }
     )*};
 }

@@ -21,7 +21,7 @@ pub struct TemplateId {
 
 impl TemplateId {
     /// The template that a task or hook of this template calls.
-    pub fn callee(&self, name: &str, reference: Option<&TemplateRef>) -> Self {
+    pub(crate) fn callee(&self, name: &str, reference: Option<&TemplateRef>) -> Self {
         match reference {
             Some(to) => Self { scope: scope(&to.name, to.cluster_scope), name: to.template.clone() },
             None => Self { scope: self.scope.clone(), name: name.into() },
@@ -29,7 +29,7 @@ impl TemplateId {
     }
 
     /// The name that users gave it; empty for an inline template.
-    pub fn given_name(&self) -> &str {
+    pub(crate) fn given_name(&self) -> &str {
         if self.name.contains('/') { "" } else { &self.name }
     }
 }
@@ -99,7 +99,7 @@ impl Source {
 }
 
 /// Merges `top` over `base`: maps by key, lists of named objects by name.
-pub fn overlay(base: Value, top: &Value) -> Value {
+pub(crate) fn overlay(base: Value, top: &Value) -> Value {
     match (base, top) {
         (Value::Object(mut base), Value::Object(top)) => {
             for (key, value) in top {

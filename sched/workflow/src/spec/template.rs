@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 pub type Object = serde_json::Map<String, Value>;
 
 /// The fields of which a template has exactly one.
-pub const TEMPLATE_TYPES: [&str; 9] =
+pub(crate) const TEMPLATE_TYPES: [&str; 9] =
     ["container", "script", "containerSet", "steps", "dag", "suspend", "resource", "http", "data"];
 
 schema! {

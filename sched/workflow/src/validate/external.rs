@@ -119,7 +119,7 @@ fn location(field: &str, artifact: &Artifact, is_output: bool) -> Checked {
     if own.is_key_only() { Ok(()) } else { own.check(field, is_output) }
 }
 
-pub fn metrics(owner: &str, metrics: &Metrics) -> Checked {
+pub(super) fn metrics(owner: &str, metrics: &Metrics) -> Checked {
     let owner = format!("{owner}.metrics.prometheus");
     ensure(
         metrics.prometheus.len() <= MAX_METRICS,

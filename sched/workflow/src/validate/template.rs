@@ -261,7 +261,7 @@ impl Checker<'_> {
     }
 }
 
-pub fn name(field: &str, name: &str, marks: &str) -> Checked {
+pub(super) fn name(field: &str, name: &str, marks: &str) -> Checked {
     let is_valid = (1..=MAX_NAME_BYTES).contains(&name.len())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || marks.contains(c));
     ensure(
@@ -271,7 +271,7 @@ pub fn name(field: &str, name: &str, marks: &str) -> Checked {
     )
 }
 
-pub fn names(owner: &str, values: &Arguments) -> Checked {
+pub(super) fn names(owner: &str, values: &Arguments) -> Checked {
     let parameters: Vec<_> = values.parameters.iter().map(|parameter| &parameter.name).collect();
     for (list, names) in [
         ("parameters", parameters),
@@ -295,7 +295,7 @@ pub fn names(owner: &str, values: &Arguments) -> Checked {
 }
 
 /// Checks that every argument has a value, and that the callee gets all it needs.
-pub fn arguments(owner: &str, given: &Arguments, callee: Option<&Template>) -> Checked {
+pub(super) fn arguments(owner: &str, given: &Arguments, callee: Option<&Template>) -> Checked {
     names(owner, given)?;
     for (index, parameter) in given.parameters.iter().enumerate() {
         let field = format!("{owner}.parameters[{index}].value");

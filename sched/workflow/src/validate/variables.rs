@@ -38,7 +38,7 @@ const ROOTS: [&str; 14] = [
 const TASK_FIELDS: [&str; 7] = ["id", "ip", "status", "exitCode", "startedAt", "finishedAt", "hostNodeName"];
 
 #[derive(Default)]
-pub struct Visible<'a> {
+pub(crate) struct Visible<'a> {
     /// `None` in the workflow's own fields, which the pods of any template may inherit.
     pub template: Option<(&'a TemplateId, &'a Template)>,
     pub has_item: bool,

@@ -14,9 +14,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub const PODS: Resource = Resource::fixed("pods");
+pub(crate) const PODS: Resource = Resource::fixed("pods");
 /// A full minute.
-pub const START: i64 = 1_800_000_000;
+pub(crate) const START: i64 = 1_800_000_000;
 
 /// The API's rules are tested end to end.
 struct NoRules;
@@ -40,14 +40,14 @@ fn try_yaml(text: &str) -> Result<Value, String> {
     serde_saphyr::from_str_with_options(text, options).map_err(|error| error.to_string())
 }
 
-pub fn yaml(text: &str) -> Value {
+pub(crate) fn yaml(text: &str) -> Value {
     try_yaml(text).unwrap()
 }
 
 /// A Workflow `w` with the entrypoint `main` and the template `run`. In tasks, `RUN(x)` calls it with `x`.
 ///
 /// A pod's argument is its result and every output. With `fail` in it, it exits with 1; with `slow`, after 100 s.
-pub fn workflow(spec: &str) -> Value {
+pub(crate) fn workflow(spec: &str) -> Value {
     let call = regex::Regex::new(r"RUN\(([^)]*)\)").unwrap();
     let mut spec =
         yaml(&call.replace_all(spec, r#"template: run, arguments: {parameters: [{name: x, value: "$1"}]}"#));
@@ -59,15 +59,15 @@ pub fn workflow(spec: &str) -> Value {
     json!({"kind": "Workflow", "metadata": {"name": "w", "namespace": "a"}, "spec": spec})
 }
 
-pub fn validate(store: &Store, object: &Value) -> Result<(), String> {
+pub(crate) fn validate(store: &Store, object: &Value) -> Result<(), String> {
     Validation::new(store, object).run(|_| Ok(())).map_err(|invalid| invalid.to_string())
 }
 
-pub fn key(name: &str) -> Key {
+pub(crate) fn key(name: &str) -> Key {
     Key::new(WORKFLOWS, "a", name)
 }
 
-pub struct Cluster {
+pub(crate) struct Cluster {
     pub store: Store,
     /// In seconds.
     pub now: i64,
@@ -84,7 +84,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub fn on(store: Store) -> Self {
+    pub(crate) fn on(store: Store) -> Self {
         let mut controllers = gaggle_sched::controller::controllers(&Settings::default());
         controllers.retain(|controller| controller.name() == "garbage-collector");
         controllers.extend(gaggle_workflow::controllers(Arc::new(NoRules)));
@@ -101,7 +101,7 @@ impl Cluster {
         }
     }
 
-    pub fn with(objects: impl IntoIterator<Item = Value>) -> Self {
+    pub(crate) fn with(objects: impl IntoIterator<Item = Value>) -> Self {
         let mut cluster = Self::on(Store::default());
         objects.into_iter().for_each(|object| cluster.create(object).unwrap());
         cluster
@@ -109,13 +109,13 @@ impl Cluster {
 
     /// Runs a workflow to its end, which must be `phase`.
     #[track_caller]
-    pub fn ending(phase: &str, spec: &str) -> Self {
+    pub(crate) fn ending(phase: &str, spec: &str) -> Self {
         let mut cluster = Self::with([workflow(spec)]);
         cluster.finish(phase);
         cluster
     }
 
-    pub fn create(&mut self, mut object: Value) -> Result<(), String> {
+    pub(crate) fn create(&mut self, mut object: Value) -> Result<(), String> {
         let kind = object["kind"].as_str().unwrap().to_lowercase();
         let (metadata, namespace) =
             (&mut object["metadata"], if kind.starts_with("cluster") { "" } else { "a" });
@@ -135,16 +135,16 @@ impl Cluster {
         Ok(())
     }
 
-    pub fn put(&mut self, key: Key, value: Value) {
+    pub(crate) fn put(&mut self, key: Key, value: Value) {
         self.store.apply(&Write::Put { key, value, expect: Expect::Any, intent: None }.into()).unwrap();
     }
 
-    pub fn remove(&mut self, key: Key) {
+    pub(crate) fn remove(&mut self, key: Key) {
         self.store.apply(&Write::Delete { key, expect: Expect::Any, intent: None }.into()).unwrap();
     }
 
     /// Updates `w` as a client would.
-    pub fn update(&mut self, edit: impl FnOnce(&mut Value)) -> Result<(), String> {
+    pub(crate) fn update(&mut self, edit: impl FnOnce(&mut Value)) -> Result<(), String> {
         let mut workflow = self.get("w");
         edit(&mut workflow);
         let writes = action::update(&self.store, &key("w"), &mut workflow, self.now * 1000)?;
@@ -153,13 +153,13 @@ impl Cluster {
         Ok(())
     }
 
-    pub fn get(&self, name: &str) -> Value {
+    pub(crate) fn get(&self, name: &str) -> Value {
         let mut workflow = self.store.get(&key(name)).unwrap().value().clone();
         Snapshot::of(Records::of(&self.store, &key(name)).unwrap()).join(&mut workflow);
         workflow
     }
 
-    pub fn node(&self, display: &str) -> Value {
+    pub(crate) fn node(&self, display: &str) -> Value {
         let nodes = self.get("w")["status"]["nodes"].take();
         nodes
             .as_object()
@@ -170,11 +170,11 @@ impl Cluster {
             .unwrap_or_default()
     }
 
-    pub fn arguments(&self) -> Vec<&str> {
+    pub(crate) fn arguments(&self) -> Vec<&str> {
         self.ran.iter().map(|(_, argument)| argument.as_str()).collect()
     }
 
-    pub fn change_leader(&mut self) {
+    pub(crate) fn change_leader(&mut self) {
         self.seen = None;
         self.due.clear();
     }
@@ -184,7 +184,7 @@ impl Cluster {
     }
 
     /// One round of reconciliations, all planned from the same state. Returns whether any was due.
-    pub fn round(&mut self) -> bool {
+    pub(crate) fn round(&mut self) -> bool {
         let changes =
             self.seen.replace(self.store.seen()).and_then(|seen| self.store.changes_since(seen).ok());
         for (index, controller) in self.controllers.iter().enumerate() {
@@ -219,14 +219,14 @@ impl Cluster {
         !due.is_empty()
     }
 
-    pub fn open_pods(&self) -> Vec<(Key, Value)> {
+    pub(crate) fn open_pods(&self) -> Vec<(Key, Value)> {
         let pods = self.store.list(&PODS, None).filter(|(_, pod)| {
             matches!(pod.value()["status"]["phase"].as_str(), Some("Pending" | "Running"))
         });
         pods.map(|(key, pod)| (key, pod.value().clone())).collect()
     }
 
-    pub fn run_pod(&mut self, key: Key, mut pod: Value) {
+    pub(crate) fn run_pod(&mut self, key: Key, mut pod: Value) {
         let argument = pod["spec"]["containers"][0]["args"][0].as_str().unwrap_or_default().to_owned();
         let age = self.now
             - pod["metadata"]["creationTimestamp"]
@@ -264,7 +264,7 @@ impl Cluster {
         self.put(key, pod);
     }
 
-    pub fn pass(&mut self, seconds: i64) {
+    pub(crate) fn pass(&mut self, seconds: i64) {
         for _ in 0..seconds {
             let pods = self.open_pods();
             self.max_pods = self.max_pods.max(pods.len());
@@ -281,14 +281,14 @@ impl Cluster {
         }
     }
 
-    pub fn is_finished(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.store
             .list(&WORKFLOWS, None)
             .all(|(_, workflow)| workflow.value()["status"]["finishedAt"].is_string())
     }
 
     #[track_caller]
-    pub fn finish(&mut self, phase: &str) {
+    pub(crate) fn finish(&mut self, phase: &str) {
         let deadline = self.now + 1000;
         while !self.is_finished() && self.now < deadline {
             self.pass(1);

@@ -5,7 +5,7 @@ use rand::prelude::*;
 use serde_json::{Value, json};
 use std::cell::Cell;
 
-pub fn with_env<T>(test: impl FnOnce(&Env) -> T) -> T {
+pub(crate) fn with_env<T>(test: impl FnOnce(&Env) -> T) -> T {
     let variables = json!({
         "notes": "n", "text": "{{notes}}", "key": "a-b", "item": {"k": [1, 2]},
         "inputs.parameters.a-b": "7", "inputs.parameters.word": "héllo",
@@ -21,7 +21,7 @@ fn with_variables<T>(variables: &Value, test: impl FnOnce(&Env) -> T) -> T {
 }
 
 /// The lines `expression => result` of a table. Lines that start with `# ` are comments.
-pub fn rows(table: &str) -> impl Iterator<Item = (&str, &str)> {
+pub(crate) fn rows(table: &str) -> impl Iterator<Item = (&str, &str)> {
     let lines = table.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("# "));
     lines.map(|line| line.split_once(" => ").unwrap())
 }
@@ -40,7 +40,7 @@ fn assert_prints(table: &str, render: impl Fn(&str) -> Result<String, String>) {
     assert!(differences.is_empty(), "{differences}");
 }
 
-pub const ARGO: &str = include_str!("expressions.txt");
+pub(crate) const ARGO: &str = include_str!("expressions.txt");
 
 #[test]
 fn expressions_print_what_argo_prints() {

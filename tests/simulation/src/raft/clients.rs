@@ -19,13 +19,13 @@ const REGISTERS: usize = 4;
 /// How often a write is sent before its client says that it does not know.
 const TRIES: u32 = 6;
 
-pub struct Clients {
+pub(crate) struct Clients {
     stop: CancellationToken,
     tasks: Vec<JoinHandle<()>>,
 }
 
 impl Clients {
-    pub fn start(world: &Arc<World>, mut random: Random) -> Self {
+    pub(super) fn start(world: &Arc<World>, mut random: Random) -> Self {
         let stop = CancellationToken::new();
         let next = Arc::new(AtomicU64::new(1));
         let tasks = (0..CLIENTS).map(|_| {
@@ -42,7 +42,7 @@ impl Clients {
     }
 
     /// Each ends what it has begun.
-    pub async fn stop(self) {
+    pub(super) async fn stop(self) {
         self.stop.cancel();
         for task in self.tasks {
             // A client does not panic, and nobody aborts it.
@@ -168,7 +168,7 @@ async fn once(world: &World, txn: Txn, random: &mut Random) -> Option<Answer> {
 }
 
 /// A write after everything: it must be taken.
-pub async fn write_at_last(world: &World) -> Revision {
+pub(crate) async fn write_at_last(world: &World) -> Revision {
     let mut random = world.random(Random::split);
     let txn = put(&key(REGISTERS), u64::MAX, Expect::Any, TxnId(2, 0));
     loop {

@@ -21,14 +21,14 @@ const TRUTH_EVERY: u32 = 12;
 
 /// How an end comes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub(crate) enum End {
     Process,
     Power,
 }
 
 /// A machine's disk. It outlives the processes that use it, each through a [`Mount`] of its own.
 #[derive(Clone)]
-pub struct Disk {
+pub(crate) struct Disk {
     shared: Arc<Shared>,
 }
 
@@ -75,7 +75,7 @@ struct Content {
 struct Pending(usize, Vec<u8>);
 
 impl Disk {
-    pub fn new(random: Random, lies: bool) -> Self {
+    pub(super) fn new(random: Random, lies: bool) -> Self {
         let state = State {
             names: BTreeMap::new(),
             files: BTreeMap::new(),
@@ -93,17 +93,17 @@ impl Disk {
     }
 
     /// The machine is switched on.
-    pub fn power_on(&self) {
+    pub(super) fn power_on(&self) {
         self.shared.lock().powered = true;
     }
 
     /// As the process that runs now has it.
-    pub fn mount(&self) -> Mount {
+    pub(super) fn mount(&self) -> Mount {
         Mount { shared: self.shared.clone(), life: self.shared.lock().life }
     }
 
     /// The process that uses it is gone: whatever it still does no longer reaches the disk.
-    pub fn end(&self, how: End) {
+    pub(super) fn end(&self, how: End) {
         let mut state = self.shared.lock();
         state.life += 1;
         state.dark_after = None;
@@ -113,21 +113,21 @@ impl Disk {
     }
 
     /// The power goes in the middle of what the disk does then.
-    pub fn dark_after(&self, flushes: u32) {
+    pub(super) fn dark_after(&self, flushes: u32) {
         self.shared.lock().dark_after = Some(flushes);
     }
 
-    pub async fn until_dark(&self) {
+    pub(super) async fn until_dark(&self) {
         self.shared.dark.notified().await;
     }
 
-    pub fn set_latency(&self, latency: (Duration, Duration)) {
+    pub(super) fn set_latency(&self, latency: (Duration, Duration)) {
         self.shared.lock().latency = latency;
     }
 }
 
 /// A desktop's SSD.
-pub const NORMAL: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(4));
+pub(crate) const NORMAL: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(4));
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -220,7 +220,7 @@ impl Pending {
 
 /// A disk as one process has it.
 #[derive(Clone, Debug)]
-pub struct Mount {
+pub(crate) struct Mount {
     shared: Arc<Shared>,
     life: u64,
 }

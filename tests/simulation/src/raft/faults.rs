@@ -66,7 +66,7 @@ impl What {
     }
 }
 
-pub fn draw(random: &mut Random, nodes: usize, until: Duration) -> Vec<Fault> {
+pub(crate) fn draw(random: &mut Random, nodes: usize, until: Duration) -> Vec<Fault> {
     let until = until.as_millis() as u64;
     let first = What::Voters((0..3).collect());
     let mut faults = vec![Fault { at: Duration::from_millis(1_500), lasts: Duration::ZERO, what: first }];
@@ -114,7 +114,7 @@ fn draw_one(random: &mut Random, nodes: usize) -> What {
     }
 }
 
-pub async fn begin(world: &Arc<World>, fault: &Fault) {
+pub(crate) async fn begin(world: &Arc<World>, fault: &Fault) {
     let who = |who: Who| match who {
         Who::Node(node) => Some(node),
         Who::Leader => world.leaders().first().copied(),
@@ -200,7 +200,7 @@ fn cut_for(world: &Arc<World>, links: Vec<(usize, usize)>, lasts: Duration) {
 }
 
 /// Whatever was wrong is over.
-pub async fn heal(world: &Arc<World>) {
+pub(crate) async fn heal(world: &Arc<World>) {
     world.judge.note("-", || "the network is whole, and everybody is on".into());
     world.wires.bug(super::super::network::Network::heal);
     for node in 0..NODES {

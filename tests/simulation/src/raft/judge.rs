@@ -25,21 +25,21 @@ pub struct Stats {
     pub virtual_ms: u64,
     pub faults: BTreeMap<&'static str, u64>,
     pub acknowledged: u64,
-    pub refused: u64,
+    pub(crate) refused: u64,
     pub unknown: u64,
-    pub not_written: u64,
+    pub(crate) not_written: u64,
     pub terms: u64,
     pub voter_changes: u64,
-    pub parts_taken: u64,
-    pub parts_dropped: u64,
+    pub(crate) parts_taken: u64,
+    pub(crate) parts_dropped: u64,
     pub whole_states: u64,
-    pub listed_again: u64,
+    pub(crate) listed_again: u64,
     pub healed_ms: u64,
 }
 
 /// What a client was told in the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Told {
+pub(super) enum Told {
     Acknowledged(Revision),
     /// Something else was there: the revision at which it was.
     Refused(Option<Revision>),
@@ -51,7 +51,7 @@ pub enum Told {
 
 /// A client's write.
 #[derive(Clone, Debug)]
-pub struct Operation {
+pub(crate) struct Operation {
     pub key: Key,
     /// No two writes write the same.
     pub value: u64,
@@ -70,7 +70,7 @@ struct Span {
 }
 
 #[derive(Clone)]
-pub struct Judge {
+pub(crate) struct Judge {
     shared: Arc<Mutex<Record>>,
     began: Instant,
 }
@@ -89,7 +89,7 @@ struct Record {
 }
 
 impl Judge {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         let record = Record {
             trace: Trace::new(true),
             stats: Stats::default(),
@@ -108,25 +108,25 @@ impl Judge {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn note(&self, who: &str, what: impl FnOnce() -> String) {
+    pub(super) fn note(&self, who: &str, what: impl FnOnce() -> String) {
         let now = self.began.elapsed().as_micros() as u64;
         self.lock().trace.note(now, who, what);
     }
 
-    pub fn count(&self, count: impl FnOnce(&mut Stats)) {
+    pub(super) fn count(&self, count: impl FnOnce(&mut Stats)) {
         count(&mut self.lock().stats);
     }
 
-    pub fn violated(&self, rule: &'static str, what: String) {
+    pub(super) fn violated(&self, rule: &'static str, what: String) {
         let at = self.began.elapsed();
         self.lock().violation.get_or_insert(Violation { rule, what, at });
     }
 
-    pub fn failed(&self) -> bool {
+    pub(super) fn failed(&self) -> bool {
         self.lock().violation.is_some()
     }
 
-    pub fn did(&self, operation: Operation) {
+    pub(super) fn did(&self, operation: Operation) {
         let Operation { key, value, expect, told, .. } = &operation;
         self.note("-", || format!("{value} to {}, expecting {expect:?}: {told:?}", key.name));
         let mut record = self.lock();
@@ -141,7 +141,7 @@ impl Judge {
     }
 
     /// A machine says something about its part in the group.
-    pub fn hears(&self, who: usize, status: &Status) {
+    pub(super) fn hears(&self, who: usize, status: &Status) {
         let (term, leads) = (status.term, status.role == Role::Leader);
         let known =
             *self.lock().terms.entry(who).and_modify(|known| *known = term.max(*known)).or_insert(term);
@@ -161,7 +161,7 @@ impl Judge {
     }
 
     /// Watches a view until it is dropped by whoever writes it.
-    pub async fn watch(self, who: usize, view: View) {
+    pub(super) async fn watch(self, who: usize, view: View) {
         let mut bell = view.subscribe();
         let mut seen = view.seen();
         let mut span = None;
@@ -195,13 +195,20 @@ impl Judge {
         }
     }
 
-    pub fn begin_span(&self, who: usize, after: Revision) -> usize {
+    pub(super) fn begin_span(&self, who: usize, after: Revision) -> usize {
         let mut record = self.lock();
         record.spans.push(Span { who, after, seen: Vec::new() });
         record.spans.len() - 1
     }
 
-    pub fn sees(&self, who: usize, span: Option<usize>, revision: Revision, key: &Key, value: Option<u64>) {
+    pub(super) fn sees(
+        &self,
+        who: usize,
+        span: Option<usize>,
+        revision: Revision,
+        key: &Key,
+        value: Option<u64>,
+    ) {
         let known = {
             let mut record = self.lock();
             if let Some(span) = span {
@@ -222,7 +229,7 @@ impl Judge {
     }
 
     /// A watcher was told that its revision is valid no more, and lists again.
-    pub fn lists(&self, who: usize, through: usize, seen: Option<Revision>, listed: Revision) {
+    pub(super) fn lists(&self, who: usize, through: usize, seen: Option<Revision>, listed: Revision) {
         self.count(|stats| stats.listed_again += 1);
         if seen.is_some_and(|seen| listed < seen) {
             let what =
@@ -232,7 +239,7 @@ impl Judge {
     }
 
     /// In the end all show the same.
-    pub fn all_see(&self, contents: &[(usize, Contents)]) {
+    pub(super) fn all_see(&self, contents: &[(usize, Contents)]) {
         for pair in contents.windows(2) {
             let [(one, mine), (other, theirs)] = pair else { continue };
             if mine != theirs {
@@ -243,7 +250,7 @@ impl Judge {
     }
 
     /// Nothing more is watched; what was recorded is judged.
-    pub fn close(&self) {
+    pub(super) fn close(&self) {
         let violation = {
             let mut record = self.lock();
             record.closed = true;
@@ -256,7 +263,7 @@ impl Judge {
         }
     }
 
-    pub fn result(&self) -> Result<Stats, Box<super::Failure>> {
+    pub(super) fn result(&self) -> Result<Stats, Box<super::Failure>> {
         let record = self.lock();
         match &record.violation {
             None => Ok(record.stats.clone()),
@@ -367,10 +374,10 @@ impl Record {
 }
 
 /// The registers of a view: their keys, revisions and values, in the order of the keys.
-pub type Contents = Vec<(Key, Revision, u64)>;
+pub(super) type Contents = Vec<(Key, Revision, u64)>;
 
 /// The registers that a view shows.
-pub fn content(view: &View) -> Contents {
+pub(crate) fn content(view: &View) -> Contents {
     let registers = |store: &Store| {
         let all = store.list(&CONFIG_MAPS, None);
         all.filter_map(|(key, object)| Some((key.clone(), object.revision(), value_of(object.value())?)))
@@ -379,10 +386,10 @@ pub fn content(view: &View) -> Contents {
     view.read(registers)
 }
 
-pub fn key(number: usize) -> Key {
+pub(super) fn key(number: usize) -> Key {
     Key::new(CONFIG_MAPS, "default", format!("r{number}"))
 }
 
-pub fn value_of(value: &Value) -> Option<u64> {
+pub(crate) fn value_of(value: &Value) -> Option<u64> {
     value.get("data")?.get("v")?.as_str()?.parse().ok()
 }

@@ -34,23 +34,23 @@ const PIPE_BYTES: usize = 64 << 10;
 
 /// Whether a leader may order now, and how often it was forbidden.
 #[derive(Debug, Default)]
-pub struct Permit {
+pub(crate) struct Permit {
     closed: AtomicBool,
     times: AtomicU64,
 }
 
 impl Permit {
-    pub fn close(&self) {
+    pub(super) fn close(&self) {
         self.times.fetch_add(1, Ordering::SeqCst);
         self.closed.store(true, Ordering::SeqCst);
     }
 
-    pub fn open(&self) {
+    pub(super) fn open(&self) {
         self.closed.store(false, Ordering::SeqCst);
     }
 
     /// Which closing this is, while it is closed.
-    pub fn closed_times(&self) -> Option<u64> {
+    pub(super) fn closed_times(&self) -> Option<u64> {
         self.closed.load(Ordering::SeqCst).then(|| self.times.load(Ordering::SeqCst))
     }
 }
@@ -69,7 +69,7 @@ impl Following {
 
 type Heard = Arc<Mutex<Option<(Status, Instant)>>>;
 
-pub struct Machine {
+pub(crate) struct Machine {
     me: usize,
     group: GroupId,
     pub disk: Disk,
@@ -90,7 +90,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn new(me: usize, plan: &Plan, random: Random) -> Self {
+    pub(super) fn new(me: usize, plan: &Plan, random: Random) -> Self {
         Self {
             me,
             group: super::group_id(plan.seed),
@@ -110,7 +110,7 @@ impl Machine {
         }
     }
 
-    pub fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let status = self.part.as_ref().map(|group| group.status().borrow().clone());
         let heard = self.heard_status();
         format!("on {}, at {}, part {status:?}, hears {heard:?}", self.on, self.view.revision())
@@ -365,7 +365,7 @@ fn dir() -> PathBuf {
 }
 
 /// The first machine founds the group; the others are switched on.
-pub async fn found(world: &Arc<World>, founder: usize, id: GroupId) {
+pub(super) async fn found(world: &Arc<World>, founder: usize, id: GroupId) {
     for node in 0..NODES {
         world.machines[node].lock().await.start(world).await;
     }
@@ -379,7 +379,7 @@ pub async fn found(world: &Arc<World>, founder: usize, id: GroupId) {
 }
 
 /// Each machine does what it does, until the run ends.
-pub fn live(world: &Arc<World>, mut invitations: mpsc::Receiver<Invitation>) {
+pub(super) fn live(world: &Arc<World>, mut invitations: mpsc::Receiver<Invitation>) {
     for node in 0..NODES {
         let (ticks, darkness) = (world.clone(), world.clone());
         tokio::spawn(async move {
@@ -406,7 +406,7 @@ pub fn live(world: &Arc<World>, mut invitations: mpsc::Receiver<Invitation>) {
 }
 
 /// A machine ends, and is back after so many milliseconds.
-pub async fn end_for(world: &Arc<World>, node: usize, how: End, ms: u64) {
+pub(crate) async fn end_for(world: &Arc<World>, node: usize, how: End, ms: u64) {
     world.machines[node].lock().await.stop(world, how);
     let world = world.clone();
     tokio::spawn(async move {
@@ -416,14 +416,14 @@ pub async fn end_for(world: &Arc<World>, node: usize, how: End, ms: u64) {
 }
 
 /// Everybody is on.
-pub async fn start_all(world: &Arc<World>) {
+pub(crate) async fn start_all(world: &Arc<World>) {
     for node in 0..NODES {
         world.machines[node].lock().await.start(world).await;
     }
 }
 
 /// A leader makes these the voters.
-pub fn set_voters(world: &Arc<World>, voters: BTreeSet<usize>) {
+pub(crate) fn set_voters(world: &Arc<World>, voters: BTreeSet<usize>) {
     let Some(leader) = world.leaders().first().copied() else { return };
     let Some(group) = world.wires.group(leader) else { return };
     let judge = world.judge.clone();

@@ -72,7 +72,7 @@ impl Plan {
 pub struct Failure {
     pub violation: Violation,
     /// What happened last.
-    pub trace: Vec<String>,
+    pub(crate) trace: Vec<String>,
 }
 
 /// What all parts of a run share.

@@ -17,14 +17,14 @@ const INVITATIONS: usize = 256;
 
 /// Frames of a leader reach a machine that has no part in the group.
 #[derive(Clone, Copy, Debug)]
-pub struct Invitation {
+pub(super) struct Invitation {
     pub from: usize,
     pub to: usize,
 }
 
 /// All wires.
 #[derive(Clone)]
-pub struct Wires {
+pub(crate) struct Wires {
     shared: Arc<Mutex<State>>,
     invitations: mpsc::Sender<Invitation>,
 }
@@ -36,7 +36,7 @@ struct State {
 }
 
 impl Wires {
-    pub fn new(nodes: usize, mut random: Random) -> (Self, mpsc::Receiver<Invitation>) {
+    pub(super) fn new(nodes: usize, mut random: Random) -> (Self, mpsc::Receiver<Invitation>) {
         let (invitations, invited) = mpsc::channel(INVITATIONS);
         let network = network::Network::new(nodes, random.split());
         let state = State { network, random, groups: BTreeMap::new() };
@@ -48,37 +48,37 @@ impl Wires {
     }
 
     /// Changes what passes.
-    pub fn bug<T>(&self, bug: impl FnOnce(&mut network::Network) -> T) -> T {
+    pub(super) fn bug<T>(&self, bug: impl FnOnce(&mut network::Network) -> T) -> T {
         bug(&mut self.lock().network)
     }
 
-    pub fn passes(&self, one: usize, other: usize) -> bool {
+    pub(super) fn passes(&self, one: usize, other: usize) -> bool {
         let state = self.lock();
         !state.network.is_cut(one, other) && !state.network.is_cut(other, one)
     }
 
     /// A life of a machine begins or ends to take frames.
-    pub fn plug(&self, node: usize, life: u64, group: &Group, view: &View) {
+    pub(super) fn plug(&self, node: usize, life: u64, group: &Group, view: &View) {
         self.lock().groups.insert(node, (life, group.clone(), view.clone()));
     }
 
-    pub fn unplug(&self, node: usize) {
+    pub(super) fn unplug(&self, node: usize) {
         self.lock().groups.remove(&node);
     }
 
-    pub fn part(&self, node: usize) -> Option<(u64, Group, View)> {
+    pub(super) fn part(&self, node: usize) -> Option<(u64, Group, View)> {
         self.lock().groups.get(&node).cloned()
     }
 
-    pub fn group(&self, node: usize) -> Option<Group> {
+    pub(super) fn group(&self, node: usize) -> Option<Group> {
         self.part(node).map(|(_, group, _)| group)
     }
 
-    pub fn life(&self, node: usize) -> Option<u64> {
+    pub(super) fn life(&self, node: usize) -> Option<u64> {
         self.part(node).map(|(life, ..)| life)
     }
 
-    pub fn port(&self, me: usize) -> Arc<dyn Network> {
+    pub(super) fn port(&self, me: usize) -> Arc<dyn Network> {
         Arc::new(Port { wires: self.clone(), me })
     }
 

@@ -37,7 +37,7 @@ impl Lack {
 
 impl World<'_> {
     /// A node's view becomes this one.
-    pub fn set_view(&mut self, node: usize, view: Id) {
+    pub(crate) fn set_view(&mut self, node: usize, view: Id) {
         let old = self.process(node).view.replace(view);
         self.work_view(node, old, view);
         let new = self.ledger.get(view);
@@ -49,7 +49,7 @@ impl World<'_> {
     }
 
     /// A leader finds that a quorum holds everything up to `now`.
-    pub fn committed(&mut self, node: usize, before: Id, now: Id) {
+    pub(crate) fn committed(&mut self, node: usize, before: Id, now: Id) {
         let lineage = self.ledger.get(now).lineage.clone();
         let open: Vec<Id> =
             self.ledger.back_from(now).take_while(|(id, _)| *id != before).map(|(id, _)| id).collect();
@@ -76,7 +76,7 @@ impl World<'_> {
 
     /// A leader that may act at this moment: more than half of its roster stands behind it and has gone no further, and
     /// nobody acts for another lineage that could meet it.
-    pub fn check_lead(&mut self, node: usize) {
+    pub(crate) fn check_lead(&mut self, node: usize) {
         if !self.gate_is_open(node) || self.violation.is_some() {
             return;
         }
@@ -136,7 +136,7 @@ impl World<'_> {
     }
 
     /// Who acts, but for those whom a group evicted that acts and is no smaller: others refuse them.
-    pub fn leaders(&self) -> Vec<usize> {
+    pub(crate) fn leaders(&self) -> Vec<usize> {
         let acts = |node: &usize| self.machines[*node].acts() && self.acts(*node);
         let acting: Vec<usize> = (0..self.plan.nodes).filter(acts).collect();
         let size = |node| self.roster_of(node).map_or(0, |roster| roster.members.len());
@@ -147,7 +147,7 @@ impl World<'_> {
     }
 
     /// Whether this node was evicted by a group that acts.
-    pub fn is_evicted(&self, node: usize) -> bool {
+    pub(crate) fn is_evicted(&self, node: usize) -> bool {
         self.leaders().into_iter().any(|leader| self.evicts(leader, node))
     }
 
@@ -161,7 +161,7 @@ impl World<'_> {
     }
 
     /// Whether exactly one group acts, and every node that is up follows it and has what it had a moment ago.
-    pub fn is_one(&self) -> Result<(), String> {
+    pub(crate) fn is_one(&self) -> Result<(), String> {
         let up: Vec<usize> = (0..self.plan.nodes).filter(|node| self.machines[*node].acts()).collect();
         let acting = self.leaders();
         let [leader] = acting[..] else {
@@ -225,7 +225,7 @@ impl World<'_> {
     ///
     /// # Errors
     /// What the group that is nearest to it lacks.
-    pub fn could_act(&self) -> Result<(), &'static str> {
+    pub(crate) fn could_act(&self) -> Result<(), &'static str> {
         let of = |node: usize| self.machines[node].process.as_ref().and_then(|process| process.of.as_ref());
         // What those alone are of who were evicted by others is nobody's concern.
         let stays = |node: &usize| !(0..self.plan.nodes).any(|other| self.evicts(other, *node));
@@ -285,7 +285,7 @@ impl World<'_> {
     }
 
     /// What every machine knows, for people.
-    pub fn describe(&mut self) {
+    pub(crate) fn describe(&mut self) {
         for node in 0..self.plan.nodes {
             let machine = &self.machines[node];
             let text = match &machine.process {

@@ -7,7 +7,7 @@ use std::rc::Rc;
 const BRING_EVERY_MS: u64 = 2_000;
 
 impl World<'_> {
-    pub fn tend_evictions(&mut self, node: usize) {
+    pub(crate) fn tend_evictions(&mut self, node: usize) {
         let Some(process) = &self.machines[node].process else { return };
         let (Some(view), Some(of)) = (process.view, process.of.clone()) else { return };
         let entry = self.ledger.get(view);
@@ -33,7 +33,7 @@ impl World<'_> {
     }
 
     /// Whoever leads evicts a peer whose vote can be spared.
-    pub fn order_eviction(&mut self, node: usize, peer: &str) {
+    pub(crate) fn order_eviction(&mut self, node: usize, peer: &str) {
         if !self.acts(node) || self.has_open_roster(node) || !self.can_spare(node, index(peer)) {
             return;
         }
@@ -47,7 +47,7 @@ impl World<'_> {
     }
 
     /// Whether the other voters that answer are more than half of all, and so are the others who belong.
-    pub fn can_spare(&self, node: usize, peer: usize) -> bool {
+    pub(crate) fn can_spare(&self, node: usize, peer: usize) -> bool {
         let view = self.machines[node].process.as_ref().and_then(|process| process.view);
         let Some(view) = view.map(|view| self.ledger.get(view)) else { return false };
         let answers = |other: usize| other != peer && (other == node || self.is_alive(node, other));

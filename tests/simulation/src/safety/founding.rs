@@ -21,7 +21,7 @@ const PREVIEW_WITHIN_MS: u64 = 3_000;
 const PROMISE_WITHIN_MS: u64 = 15_000;
 
 /// What a node knows best of its group.
-pub struct Best {
+pub(crate) struct Best {
     pub id: Id,
     pub position: Position,
     pub roster: Rc<Roster>,
@@ -29,7 +29,7 @@ pub struct Best {
 }
 
 impl World<'_> {
-    pub fn best_known(&self, node: usize) -> Option<Best> {
+    pub(crate) fn best_known(&self, node: usize) -> Option<Best> {
         let machine = &self.machines[node];
         let process = machine.process.as_ref()?;
         let of = process.of.as_ref()?;
@@ -61,7 +61,7 @@ impl World<'_> {
         survivors.collect()
     }
 
-    pub fn tend_founding(&mut self, node: usize) {
+    pub(crate) fn tend_founding(&mut self, node: usize) {
         let now_ms = self.ms(node);
         if let Some(campaign) = &self.process(node).campaign {
             if campaign.tally.is_won(&campaign.roster)
@@ -168,7 +168,7 @@ impl World<'_> {
     }
 
     /// The answer to a preview, in which a voter may object.
-    pub fn consent(&self, node: usize, from: usize, ask: &Ask) -> Result<(), NoPromise> {
+    pub(crate) fn consent(&self, node: usize, from: usize, ask: &Ask) -> Result<(), NoPromise> {
         self.would_promise(node, from, ask)?;
         let (Some(part), Some(process)) = (self.part(node), &self.machines[node].process) else {
             return Ok(());
@@ -186,7 +186,7 @@ impl World<'_> {
     }
 
     /// What this node would say, as far as its view goes; nothing is promised.
-    pub fn would_promise(&self, node: usize, from: usize, ask: &Ask) -> Result<(), NoPromise> {
+    pub(crate) fn would_promise(&self, node: usize, from: usize, ask: &Ask) -> Result<(), NoPromise> {
         let Some(process) = &self.machines[node].process else { return Err(NoPromise::OtherGroup) };
         let position = match self.plan.mutation {
             Mutation::PromiseToOlder => Position::default(),
@@ -215,7 +215,7 @@ impl World<'_> {
         Ok(())
     }
 
-    pub fn on_promise(&mut self, from: usize, node: usize, number: u64, ask: &Ask) {
+    pub(crate) fn on_promise(&mut self, from: usize, node: usize, number: u64, ask: &Ask) {
         if let Err(no_promise) = self.would_promise(node, from, ask) {
             return self.send(node, from, Message::Answer { number, answer: Some(Err(no_promise)) });
         }
@@ -232,7 +232,7 @@ impl World<'_> {
         self.send_synced(node, from, Message::Answer { number, answer: Some(answer) });
     }
 
-    pub fn on_answer(
+    pub(crate) fn on_answer(
         &mut self,
         from: usize,
         node: usize,

@@ -13,7 +13,7 @@ const DEAD_AFTER_MS: u64 = 1_500;
 const UNREACHED_AFTER_MS: u64 = 1_000;
 
 impl World<'_> {
-    pub fn receive(&mut self, from: usize, node: usize, message: Message) {
+    pub(crate) fn receive(&mut self, from: usize, node: usize, message: Message) {
         match message {
             Message::Gossip(all) => self.on_gossip(from, node, &all),
             Message::Append { lineage, term, head, commit } => {
@@ -43,7 +43,7 @@ impl World<'_> {
         }
     }
 
-    pub fn gossip(&mut self, node: usize) {
+    pub(crate) fn gossip(&mut self, node: usize) {
         let now_ms = self.ms(node);
         if now_ms < self.process(node).next.gossip_ms {
             return;
@@ -102,7 +102,7 @@ impl World<'_> {
         }
     }
 
-    pub fn is_alive(&self, node: usize, peer: usize) -> bool {
+    pub(crate) fn is_alive(&self, node: usize, peer: usize) -> bool {
         let now_ms = self.ms(node);
         let known = self.machines[node].process.as_ref().map(|process| &process.known[peer]);
         known.is_some_and(|known| {
@@ -111,7 +111,7 @@ impl World<'_> {
     }
 
     /// Whether messages pass in both directions, as a connection needs.
-    pub fn is_connected(&self, node: usize, peer: usize) -> bool {
+    pub(crate) fn is_connected(&self, node: usize, peer: usize) -> bool {
         let now_ms = self.ms(node);
         let known = self.machines[node].process.as_ref().map(|process| &process.known[peer]);
         let heard = known.and_then(|known| known.direct_ms);

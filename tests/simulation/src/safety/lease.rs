@@ -19,7 +19,7 @@ const ROSTER_AGAIN_MS: u64 = 100;
 const FORGET_DEAD_MS: u64 = 12_000;
 
 impl World<'_> {
-    pub fn tick_lead(&mut self, node: usize) {
+    pub(crate) fn tick_lead(&mut self, node: usize) {
         let of = self.lead_of(node);
         if of != self.process(node).lead.of {
             let Lead { silent_until_ms, aside_until_ms, .. } = self.process(node).lead;
@@ -49,7 +49,7 @@ impl World<'_> {
     }
 
     /// Until when this node may act, as the leases and the roster in its view say.
-    pub fn recompute(&mut self, node: usize) {
+    pub(crate) fn recompute(&mut self, node: usize) {
         let now_ms = self.ms(node);
         let Some((lineage, _)) = self.process(node).lead.of.clone() else { return };
         let roster = self.process(node).view.map(|view| self.ledger.get(view));
@@ -67,7 +67,7 @@ impl World<'_> {
     }
 
     /// Whether this node may order something at this very moment: the gate.
-    pub fn gate_is_open(&self, node: usize) -> bool {
+    pub(crate) fn gate_is_open(&self, node: usize) -> bool {
         let Some(process) = &self.machines[node].process else { return false };
         let now_ms = self.ms(node);
         process.lead.until_ms.is_some_and(|until_ms| now_ms < until_ms)
@@ -75,7 +75,7 @@ impl World<'_> {
             && process.lead.of == self.lead_of(node)
     }
 
-    pub fn acts(&self, node: usize) -> bool {
+    pub(crate) fn acts(&self, node: usize) -> bool {
         let process = self.machines[node].process.as_ref();
         let of = process.and_then(|process| process.of.as_ref());
         let leads = process.and_then(|process| process.lead.of.as_ref()).map(|(lineage, _)| lineage);
@@ -83,7 +83,7 @@ impl World<'_> {
     }
 
     /// The leader that acts for this node's group, if one was heard within a lease or is this node itself.
-    pub fn acting(&self, node: usize) -> Option<usize> {
+    pub(crate) fn acting(&self, node: usize) -> Option<usize> {
         if self.acts(node) {
             return Some(node);
         }
@@ -115,7 +115,7 @@ impl World<'_> {
         }
     }
 
-    pub fn on_lease(
+    pub(crate) fn on_lease(
         &mut self,
         from: usize,
         node: usize,
@@ -170,7 +170,7 @@ impl World<'_> {
     }
 
     /// What was promised is on the disk before it is said.
-    pub fn keep_word(&mut self, node: usize) {
+    pub(crate) fn keep_word(&mut self, node: usize) {
         if self.plan.mutation == Mutation::WordNotSynced && self.random.permille(500) {
             return;
         }
@@ -187,7 +187,7 @@ impl World<'_> {
         leader.is_none_or(|leader| leader == peer) || voters.is_some_and(|voters| voters.names(peer))
     }
 
-    pub fn on_leased(
+    pub(crate) fn on_leased(
         &mut self,
         from: usize,
         node: usize,
@@ -240,7 +240,7 @@ impl World<'_> {
         self.propose_roster(node, next);
     }
 
-    pub fn propose_roster(&mut self, node: usize, roster: Roster) {
+    pub(crate) fn propose_roster(&mut self, node: usize, roster: Roster) {
         self.note(node, || format!("proposes the roster {:?}, before {:?}", roster.members, roster.before));
         self.stats.roster_changes += 1;
         self.order(node, Content::Roster(Rc::new(roster)));
@@ -248,7 +248,7 @@ impl World<'_> {
     }
 
     /// A roster is in the log that is not in the view yet.
-    pub fn has_open_roster(&self, node: usize) -> bool {
+    pub(crate) fn has_open_roster(&self, node: usize) -> bool {
         let Some(part) = self.part(node) else { return false };
         self.ledger.get(part.head).roster_revision != self.ledger.get(part.commit).roster_revision
     }

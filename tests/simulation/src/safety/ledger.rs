@@ -10,33 +10,33 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Id(u32);
+pub(crate) struct Id(u32);
 
 /// Who votes: `before` during a joint stage.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Voters {
+pub(crate) struct Voters {
     pub now: BTreeSet<usize>,
     pub before: Option<BTreeSet<usize>>,
 }
 
 impl Voters {
-    pub fn is_quorum(&self, there: impl Fn(usize) -> bool) -> bool {
+    pub(crate) fn is_quorum(&self, there: impl Fn(usize) -> bool) -> bool {
         let more_than_half =
             |set: &BTreeSet<usize>| set.iter().filter(|n| there(**n)).count() * 2 > set.len();
         more_than_half(&self.now) && self.before.as_ref().is_none_or(more_than_half)
     }
 
-    pub fn names(&self, node: usize) -> bool {
+    pub(crate) fn names(&self, node: usize) -> bool {
         self.now.contains(&node) || self.before.as_ref().is_some_and(|before| before.contains(&node))
     }
 
-    pub fn all(&self) -> BTreeSet<usize> {
+    pub(crate) fn all(&self) -> BTreeSet<usize> {
         self.now.iter().chain(self.before.iter().flatten()).copied().collect()
     }
 }
 
 #[derive(Clone, Debug)]
-pub enum Content {
+pub(crate) enum Content {
     Founding,
     /// A new leader's first entry.
     Blank,
@@ -49,7 +49,7 @@ pub enum Content {
 }
 
 #[derive(Clone, Debug)]
-pub struct Entry {
+pub(crate) struct Entry {
     pub before: Option<Id>,
     /// How many entries came before it, in all epochs.
     pub depth: u32,
@@ -66,27 +66,27 @@ pub struct Entry {
 }
 
 #[derive(Debug, Default)]
-pub struct Ledger {
+pub(crate) struct Ledger {
     /// A bent rule: an entry that changes nothing does not make a log newer.
     only_changes_count: bool,
     entries: Vec<Entry>,
 }
 
 impl Ledger {
-    pub fn new(only_changes_count: bool) -> Self {
+    pub(crate) fn new(only_changes_count: bool) -> Self {
         Self { only_changes_count, entries: Vec::new() }
     }
 
     /// What the next entry will be called.
-    pub fn next(&self) -> Id {
+    pub(crate) fn next(&self) -> Id {
         Id(u32::try_from(self.entries.len()).expect("a run is shorter than that"))
     }
 
-    pub fn get(&self, id: Id) -> &Entry {
+    pub(crate) fn get(&self, id: Id) -> &Entry {
         &self.entries[id.0 as usize]
     }
 
-    pub fn mark_committed(&mut self, id: Id) {
+    pub(crate) fn mark_committed(&mut self, id: Id) {
         self.entries[id.0 as usize].committed = true;
     }
 
@@ -97,7 +97,7 @@ impl Ledger {
     }
 
     /// A group is founded with what `before` holds.
-    pub fn found(&mut self, before: Option<Id>, lineage: Rc<Lineage>, founder: usize) -> Id {
+    pub(crate) fn found(&mut self, before: Option<Id>, lineage: Rc<Lineage>, founder: usize) -> Id {
         let known = before.map(|id| self.get(id).clone());
         let old = known.as_ref().map_or(Revision::default(), |known| known.position.revision);
         // As `Store::found` does.
@@ -117,7 +117,7 @@ impl Ledger {
         })
     }
 
-    pub fn append(&mut self, head: Id, term: u64, what: Content) -> Id {
+    pub(crate) fn append(&mut self, head: Id, term: u64, what: Content) -> Id {
         let last = self.get(head).clone();
         let mut entry = Entry { before: Some(head), depth: last.depth + 1, term, committed: false, ..last };
         let changes = matches!(what, Content::Roster(_) | Content::Write | Content::Txns(_));
@@ -140,7 +140,7 @@ impl Ledger {
     }
 
     /// Whether `all` holds everything that `part` holds.
-    pub fn holds(&self, all: Id, part: Id) -> bool {
+    pub(crate) fn holds(&self, all: Id, part: Id) -> bool {
         let depth = self.get(part).depth;
         let mut at = all;
         while self.get(at).depth > depth {
@@ -153,13 +153,13 @@ impl Ledger {
     }
 
     /// The last entry up to this one that changed the state.
-    pub fn last_change(&self, id: Id) -> Id {
+    pub(crate) fn last_change(&self, id: Id) -> Id {
         let changes = |entry: &Entry| !matches!(entry.what, Content::Blank | Content::Voters(_));
         self.back_from(id).find(|(_, entry)| changes(entry)).map_or(id, |(id, _)| id)
     }
 
     /// From this entry backwards.
-    pub fn back_from(&self, id: Id) -> impl Iterator<Item = (Id, &Entry)> {
+    pub(crate) fn back_from(&self, id: Id) -> impl Iterator<Item = (Id, &Entry)> {
         std::iter::successors(Some(id), |id| self.get(*id).before).map(|id| (id, self.get(id)))
     }
 }

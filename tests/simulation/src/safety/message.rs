@@ -8,13 +8,13 @@ use std::rc::Rc;
 
 /// Why there is no lease, as far as a leader cares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     Passed,
     Other,
 }
 
 #[derive(Clone, Debug)]
-pub enum Message {
+pub(crate) enum Message {
     /// All that the sender knows of everybody, and how new it is.
     Gossip(Rc<Vec<(Option<Rc<Facts>>, u64)>>),
     /// A leader's log; also its heartbeat.

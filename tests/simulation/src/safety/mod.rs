@@ -99,7 +99,7 @@ impl Plan {
 pub struct Violation {
     pub rule: &'static str,
     pub what: String,
-    pub at_us: Micros,
+    pub(crate) at_us: Micros,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -6,7 +6,7 @@ use super::world::{Event, MS, World};
 use std::collections::BTreeSet;
 
 impl World<'_> {
-    pub fn begin_fault(&mut self, fault: Fault) {
+    pub(crate) fn begin_fault(&mut self, fault: Fault) {
         if self.healed_at.is_some() {
             return;
         }
@@ -56,7 +56,7 @@ impl World<'_> {
         }
     }
 
-    pub fn end_fault(&mut self, what: &What) {
+    pub(crate) fn end_fault(&mut self, what: &What) {
         match what {
             What::Loss(_) => self.network.lost_permille = 0,
             What::Slow(_) => self.network.delay = (100, 4 * MS),
@@ -69,7 +69,7 @@ impl World<'_> {
         self.queue.after(lasts, Event::Mend(links));
     }
 
-    pub fn flip(&mut self, node: usize, left: u32, links: Vec<(usize, usize)>, cut: bool) {
+    pub(crate) fn flip(&mut self, node: usize, left: u32, links: Vec<(usize, usize)>, cut: bool) {
         if self.healed_at.is_some() {
             return;
         }
@@ -125,7 +125,7 @@ impl World<'_> {
     }
 
     /// Something happened for which a fault has waited.
-    pub fn lurk(&mut self, moment: Moment, node: usize) {
+    pub(crate) fn lurk(&mut self, moment: Moment, node: usize) {
         let waits = |fault: &Fault| matches!(fault.what, What::When(when, _) if when == moment);
         let Some(at) = self.lurking.iter().position(waits) else { return };
         let Fault { lasts, what, .. } = self.lurking.remove(at);

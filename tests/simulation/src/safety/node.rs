@@ -16,7 +16,7 @@ use std::rc::Rc;
 
 /// What is there after the power was cut.
 #[derive(Clone, Debug, Default)]
-pub struct Disk {
+pub(crate) struct Disk {
     pub word: PromiseRecord,
     pub word_lost: bool,
     /// The views that were saved, the newest last; which one is there after a crash is the disk's secret.
@@ -32,7 +32,7 @@ pub struct Disk {
 
 /// A voter's files, and what its core knows.
 #[derive(Clone, Debug)]
-pub struct Part {
+pub(crate) struct Part {
     pub lineage: Rc<Lineage>,
     pub term: u64,
     pub vote: Option<usize>,
@@ -43,14 +43,14 @@ pub struct Part {
 }
 
 #[derive(Debug)]
-pub enum Role {
+pub(crate) enum Role {
     Follower { leader: Option<usize> },
     Candidate { votes: BTreeSet<usize> },
     Leader(Box<Leading>),
 }
 
 #[derive(Debug, Default)]
-pub struct Leading {
+pub(crate) struct Leading {
     /// How much of this leader's log the others hold.
     pub matched: BTreeMap<usize, Id>,
     /// When the others answered, on this machine's clock.
@@ -63,7 +63,7 @@ pub struct Leading {
 
 /// The leases of one lead, as the daemon's `Leader` keeps them.
 #[derive(Debug, Default)]
-pub struct Lead {
+pub(crate) struct Lead {
     pub of: Option<(Rc<Lineage>, u64)>,
     pub leases: Leases,
     /// The roster by which the leader counts: its view's, as it was looked at last.
@@ -78,25 +78,25 @@ pub struct Lead {
 
 /// The leader that asked this node last.
 #[derive(Clone, Debug)]
-pub struct Heard {
-    pub lineage: Rc<Lineage>,
-    pub peer: usize,
+pub(crate) struct Heard {
+    pub(crate) lineage: Rc<Lineage>,
+    pub(crate) peer: usize,
     pub term: u64,
-    pub acting: bool,
-    pub at_ms: u64,
+    pub(crate) acting: bool,
+    pub(crate) at_ms: u64,
 }
 
 /// What the voter that is followed said.
 #[derive(Clone, Debug)]
-pub struct Told {
+pub(crate) struct Told {
     pub leader: Option<usize>,
     pub voters: Rc<Voters>,
-    pub at_ms: u64,
+    pub(crate) at_ms: u64,
 }
 
 /// What a node says of itself through gossip.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub(crate) struct Facts {
     pub of: Option<Rc<Lineage>>,
     pub position: Position,
     pub role: Place,
@@ -109,7 +109,7 @@ pub struct Facts {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
+pub(crate) enum Place {
     None,
     Follower,
     Voter,
@@ -118,7 +118,7 @@ pub enum Place {
 
 /// What is known of another through gossip.
 #[derive(Clone, Debug, Default)]
-pub struct Known {
+pub(crate) struct Known {
     pub facts: Option<Rc<Facts>>,
     /// Grows with everything that the other says, also across its restarts.
     pub version: u64,
@@ -128,7 +128,7 @@ pub struct Known {
 }
 
 #[derive(Debug)]
-pub struct Campaign {
+pub(crate) struct Campaign {
     pub number: u64,
     pub ask: Ask,
     pub roster: Rc<Roster>,
@@ -143,50 +143,50 @@ pub struct Campaign {
 
 /// What a process knows, and forgets when it ends.
 #[derive(Debug)]
-pub struct Process {
-    pub started_ms: u64,
-    pub grants: Grants,
-    pub given_ms: u64,
+pub(crate) struct Process {
+    pub(crate) started_ms: u64,
+    pub(crate) grants: Grants,
+    pub(crate) given_ms: u64,
     pub of: Option<Rc<Lineage>>,
     pub view: Option<Id>,
     /// This node's part, set aside for a founding: the files are left, and nobody runs it.
-    pub aside: bool,
-    pub role: Role,
-    pub election_due_ms: u64,
-    pub lead: Lead,
-    pub heard: Option<Heard>,
+    pub(crate) aside: bool,
+    pub(crate) role: Role,
+    pub(crate) election_due_ms: u64,
+    pub(crate) lead: Lead,
+    pub(crate) heard: Option<Heard>,
     pub told: Option<Told>,
-    pub told_by: Option<usize>,
-    pub confirmed: bool,
-    pub without_quorum_since_ms: u64,
+    pub(crate) told_by: Option<usize>,
+    pub(crate) confirmed: bool,
+    pub(crate) without_quorum_since_ms: u64,
     pub live: BTreeSet<usize>,
-    pub live_since_ms: u64,
-    pub contest: Option<(Rc<Lineage>, u64)>,
-    pub muster: Muster,
-    pub apart_since_ms: Option<u64>,
-    pub campaign: Option<Campaign>,
-    pub attempts: Attempts,
-    pub corrected: BTreeMap<usize, Position>,
-    pub tenure: Tenure,
-    pub saved_ms: u64,
-    pub known: Vec<Known>,
-    pub leaving_since_ms: Option<u64>,
+    pub(crate) live_since_ms: u64,
+    pub(crate) contest: Option<(Rc<Lineage>, u64)>,
+    pub(crate) muster: Muster,
+    pub(crate) apart_since_ms: Option<u64>,
+    pub(crate) campaign: Option<Campaign>,
+    pub(crate) attempts: Attempts,
+    pub(crate) corrected: BTreeMap<usize, Position>,
+    pub(crate) tenure: Tenure,
+    pub(crate) saved_ms: u64,
+    pub(crate) known: Vec<Known>,
+    pub(crate) leaving_since_ms: Option<u64>,
     pub next: NextDue,
 }
 
 /// When which step is due, on this machine's clock.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct NextDue {
-    pub shell_ms: u64,
-    pub beat_ms: u64,
-    pub gossip_ms: u64,
-    pub write_ms: u64,
-    pub roster_ms: u64,
-    pub eviction_ms: u64,
+pub(crate) struct NextDue {
+    pub(crate) shell_ms: u64,
+    pub(crate) beat_ms: u64,
+    pub(crate) gossip_ms: u64,
+    pub(crate) write_ms: u64,
+    pub(crate) roster_ms: u64,
+    pub(crate) eviction_ms: u64,
 }
 
 #[derive(Debug)]
-pub struct Machine {
+pub(crate) struct Machine {
     pub name: String,
     pub clock: Clock,
     pub disk: Disk,
@@ -204,12 +204,12 @@ pub struct Machine {
 
 impl Machine {
     /// Whether it runs now.
-    pub fn acts(&self) -> bool {
+    pub(crate) fn acts(&self) -> bool {
         self.process.is_some() && !self.asleep
     }
 }
 
 /// The links of a machine that is out of reach, to mend them later.
-pub fn isolate(network: &Network, node: usize) -> Vec<(usize, usize)> {
+pub(crate) fn isolate(network: &Network, node: usize) -> Vec<(usize, usize)> {
     network.between(&[node].into())
 }

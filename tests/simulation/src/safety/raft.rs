@@ -20,7 +20,7 @@ const LEARN_WITHIN_MS: u64 = 3_000;
 
 impl World<'_> {
     /// This node's part, while it runs.
-    pub fn part(&self, node: usize) -> Option<&Part> {
+    pub(crate) fn part(&self, node: usize) -> Option<&Part> {
         let machine = &self.machines[node];
         machine.process.as_ref().filter(|process| !process.aside).and(machine.disk.part.as_ref())
     }
@@ -30,18 +30,18 @@ impl World<'_> {
         machine.process.as_ref().filter(|process| !process.aside).and(machine.disk.part.as_mut())
     }
 
-    pub fn voters(&self, node: usize) -> Option<Rc<Voters>> {
+    pub(crate) fn voters(&self, node: usize) -> Option<Rc<Voters>> {
         self.part(node).map(|part| self.ledger.get(part.head).voters.clone())
     }
 
-    pub fn leading(&mut self, node: usize) -> Option<&mut Leading> {
+    pub(crate) fn leading(&mut self, node: usize) -> Option<&mut Leading> {
         match &mut self.machines[node].process.as_mut()?.role {
             Role::Leader(leading) => Some(leading),
             _ => None,
         }
     }
 
-    pub fn raft_leader(&self, node: usize) -> Option<usize> {
+    pub(crate) fn raft_leader(&self, node: usize) -> Option<usize> {
         self.part(node)?;
         match &self.machines[node].process.as_ref()?.role {
             Role::Follower { leader } => *leader,
@@ -51,7 +51,7 @@ impl World<'_> {
     }
 
     /// Whether this node leads, hears a quorum, and knows everything that was ordered before: the lineage and the term.
-    pub fn lead_of(&self, node: usize) -> Option<(Rc<Lineage>, u64)> {
+    pub(crate) fn lead_of(&self, node: usize) -> Option<(Rc<Lineage>, u64)> {
         let part = self.part(node)?;
         let Role::Leader(leading) = &self.machines[node].process.as_ref()?.role else { return None };
         let now_ms = self.ms(node);
@@ -65,7 +65,7 @@ impl World<'_> {
     }
 
     /// A part begins to run, or its role changes.
-    pub fn follow_leader(&mut self, node: usize, leader: Option<usize>) {
+    pub(crate) fn follow_leader(&mut self, node: usize, leader: Option<usize>) {
         let patience = self.random.within(ELECTION_MS.0, ELECTION_MS.1);
         let due = self.ms(node) + patience;
         let process = self.process(node);
@@ -73,7 +73,7 @@ impl World<'_> {
         process.election_due_ms = due;
     }
 
-    pub fn tick_raft(&mut self, node: usize) {
+    pub(crate) fn tick_raft(&mut self, node: usize) {
         let Some(voters) = self.voters(node) else { return };
         let now_ms = self.ms(node);
         if self.leading(node).is_some() {
@@ -104,7 +104,14 @@ impl World<'_> {
         self.count_votes(node);
     }
 
-    pub fn on_vote(&mut self, from: usize, node: usize, lineage: Rc<Lineage>, term: u64, last: (u64, u32)) {
+    pub(crate) fn on_vote(
+        &mut self,
+        from: usize,
+        node: usize,
+        lineage: Rc<Lineage>,
+        term: u64,
+        last: (u64, u32),
+    ) {
         let Some(part) = self.part(node).filter(|part| part.lineage == lineage) else { return };
         let head = self.ledger.get(part.head);
         let mine = (head.term, head.depth);
@@ -134,7 +141,7 @@ impl World<'_> {
         }
     }
 
-    pub fn on_voted(&mut self, from: usize, node: usize, lineage: &Lineage, term: u64, granted: bool) {
+    pub(crate) fn on_voted(&mut self, from: usize, node: usize, lineage: &Lineage, term: u64, granted: bool) {
         let Some(part) = self.part(node).filter(|part| *part.lineage == *lineage) else { return };
         if term > part.term {
             return self.step_down(node, term);
@@ -158,7 +165,7 @@ impl World<'_> {
     }
 
     /// Elected, or the only voter there is.
-    pub fn begin_lead(&mut self, node: usize) {
+    pub(crate) fn begin_lead(&mut self, node: usize) {
         let began_ms = self.ms(node);
         self.process(node).role = Role::Leader(Box::new(Leading { began_ms, ..Leading::default() }));
         let Some(part) = self.part(node) else { return };
@@ -170,7 +177,7 @@ impl World<'_> {
     }
 
     /// Puts something at the end of the leader's log.
-    pub fn append(&mut self, node: usize, what: Content) {
+    pub(crate) fn append(&mut self, node: usize, what: Content) {
         let Some(part) = self.part(node) else { return };
         let (head, term) = (part.head, part.term);
         let head = self.ledger.append(head, term, what);
@@ -196,7 +203,7 @@ impl World<'_> {
         }
     }
 
-    pub fn on_append(
+    pub(crate) fn on_append(
         &mut self,
         from: usize,
         node: usize,
@@ -238,7 +245,14 @@ impl World<'_> {
         }
     }
 
-    pub fn on_appended(&mut self, from: usize, node: usize, lineage: &Lineage, term: u64, head: Option<Id>) {
+    pub(crate) fn on_appended(
+        &mut self,
+        from: usize,
+        node: usize,
+        lineage: &Lineage,
+        term: u64,
+        head: Option<Id>,
+    ) {
         let Some(part) = self.part(node).filter(|part| *part.lineage == *lineage) else { return };
         if term > part.term {
             return self.step_down(node, term);
@@ -328,7 +342,7 @@ impl World<'_> {
         }
     }
 
-    pub fn begin_change(
+    pub(crate) fn begin_change(
         &mut self,
         node: usize,
         change: gaggle_sched::quorum::VoterChange,

@@ -25,7 +25,7 @@ const WRITE_EVERY_MS: u64 = 400;
 const VIEWS: usize = 3;
 
 impl World<'_> {
-    pub fn tick(&mut self, node: usize) {
+    pub(crate) fn tick(&mut self, node: usize) {
         self.tick_raft(node);
         self.tick_lead(node);
         self.check_lead(node);
@@ -49,7 +49,7 @@ impl World<'_> {
     }
 
     /// A leader that may act orders something.
-    pub fn order(&mut self, node: usize, what: Content) {
+    pub(crate) fn order(&mut self, node: usize, what: Content) {
         self.check_lead(node);
         self.stats.ordered += 1;
         self.append(node, what);
@@ -87,7 +87,7 @@ impl World<'_> {
         self.tend_evictions(node);
     }
 
-    pub fn save_view(&mut self, node: usize) {
+    pub(crate) fn save_view(&mut self, node: usize) {
         let view = self.process(node).view;
         let views = &mut self.machines[node].disk.views;
         if view != views.last().copied() {
@@ -173,7 +173,7 @@ impl World<'_> {
             || view.is_some_and(|group| process.of.as_ref().is_some_and(|of| of.group == *group))
     }
 
-    pub fn count_members(&self, node: usize) -> usize {
+    pub(crate) fn count_members(&self, node: usize) -> usize {
         let view = self.machines[node].process.as_ref().and_then(|process| process.view);
         view.map_or(0, |view| self.ledger.get(view).roster.members.len())
     }
@@ -195,7 +195,7 @@ impl World<'_> {
     }
 
     /// Begins a group of which this node is the only voter.
-    pub fn begin_group(&mut self, node: usize, before: Option<Id>, lineage: Rc<Lineage>) {
+    pub(crate) fn begin_group(&mut self, node: usize, before: Option<Id>, lineage: Rc<Lineage>) {
         if let Some(other) = self.founders.insert((*lineage).clone(), node).filter(|other| *other != node) {
             let other = super::world::name(other);
             self.violated("an epoch has one founder", format!("{lineage:?} was founded by {other} as well"));
@@ -216,7 +216,7 @@ impl World<'_> {
         self.begin_lead(node);
     }
 
-    pub fn turn_to(&mut self, node: usize, lineage: Rc<Lineage>, why: &str) {
+    pub(crate) fn turn_to(&mut self, node: usize, lineage: Rc<Lineage>, why: &str) {
         let now_ms = self.ms(node);
         if self.process(node).of.as_ref() == Some(&lineage) {
             return;
@@ -235,7 +235,7 @@ impl World<'_> {
         process.of = Some(lineage);
     }
 
-    pub fn merge_into(&mut self, node: usize, to: Rc<Lineage>, why: &str) {
+    pub(crate) fn merge_into(&mut self, node: usize, to: Rc<Lineage>, why: &str) {
         self.work_keep_intent(node);
         self.drop_instance(node);
         self.turn_to(node, to, why);
@@ -243,7 +243,7 @@ impl World<'_> {
         self.stats.yields += 1;
     }
 
-    pub fn drop_instance(&mut self, node: usize) {
+    pub(crate) fn drop_instance(&mut self, node: usize) {
         // Flushed before the part's files go.
         if let Some(view) = self.machines[node].process.as_ref().and_then(|process| process.view) {
             self.machines[node].disk.views = vec![view];
@@ -279,7 +279,7 @@ impl World<'_> {
     }
 
     /// Frames arrive although this node has no part: the leader that it follows makes it a voter.
-    pub fn accept_part(
+    pub(crate) fn accept_part(
         &mut self,
         from: usize,
         node: usize,
@@ -318,7 +318,7 @@ impl World<'_> {
     }
 
     /// The leader and the voters, as this node's part or the voter that it follows says.
-    pub fn known_status(&self, node: usize) -> (Option<usize>, Option<Rc<Voters>>) {
+    pub(crate) fn known_status(&self, node: usize) -> (Option<usize>, Option<Rc<Voters>>) {
         let own = self.voters(node).filter(|voters| voters.names(node));
         let leader = self.raft_leader(node);
         if let (Some(own), Some(leader)) = (&own, leader) {
@@ -349,7 +349,7 @@ impl World<'_> {
         }
     }
 
-    pub fn on_poll(&mut self, from: usize, node: usize) {
+    pub(crate) fn on_poll(&mut self, from: usize, node: usize) {
         let Some(voters) = self.voters(node).filter(|voters| voters.names(node)) else { return };
         let Some(view) = self.process(node).view else { return };
         let lineage = self.part(node).map(|part| part.lineage.clone());
@@ -357,7 +357,7 @@ impl World<'_> {
         self.send(node, from, Message::Served { view, lineage, leader, voters });
     }
 
-    pub fn on_served(
+    pub(crate) fn on_served(
         &mut self,
         node: usize,
         view: Id,
@@ -391,7 +391,7 @@ impl World<'_> {
     }
 
     /// Committed entries of this node's part reach its view.
-    pub fn apply(&mut self, node: usize, commit: Id) {
+    pub(crate) fn apply(&mut self, node: usize, commit: Id) {
         let view = self.process(node).view;
         let entry = self.ledger.get(commit);
         let behind = view.is_none_or(|view| {

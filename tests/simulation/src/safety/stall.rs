@@ -14,27 +14,27 @@ pub struct Stall {
 }
 
 impl World<'_> {
-    pub fn plan_stall(&mut self, stall: Stall) {
+    pub(crate) fn plan_stall(&mut self, stall: Stall) {
         self.stall = Some(stall);
         self.queue.at(stall.at, Event::Stalls);
     }
 
-    pub fn begin_stall(&mut self) {
+    pub(crate) fn begin_stall(&mut self) {
         self.stalled = (0..self.plan.nodes).filter(|node| self.part(*node).is_some()).collect();
     }
 
     /// For how much longer a node is stalled.
-    pub fn stall_left(&self, node: usize) -> Option<Micros> {
+    pub(crate) fn stall_left(&self, node: usize) -> Option<Micros> {
         let stall = self.stall.filter(|_| self.stalled.contains(&node))?;
         (stall.at + stall.lasts).checked_sub(self.queue.now()).filter(|left| *left > 0)
     }
 
-    pub fn needs_consent(&self) -> bool {
+    pub(crate) fn needs_consent(&self) -> bool {
         self.stall.is_none_or(|stall| stall.needs_consent)
     }
 
     /// A new epoch begins with `state`.
-    pub fn check_stalled_voters(&mut self, state: Id) {
+    pub(crate) fn check_stalled_voters(&mut self, state: Id) {
         let is_lost = |node: &usize| {
             let commit =
                 self.part(*node).filter(|_| self.stall_left(*node).is_some()).map(|part| part.commit);

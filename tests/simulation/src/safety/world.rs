@@ -20,7 +20,7 @@ use gaggle_sched::state::Lineage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-pub const MS: Micros = 1_000;
+pub(crate) const MS: Micros = 1_000;
 /// How often a machine looks what is due.
 const TICK: Micros = 50 * MS;
 /// From the moment the network is whole and everybody is up, the cluster has this long to act as one.
@@ -31,7 +31,7 @@ const WORK_PATIENCE: Micros = 600_000 * MS;
 const STEADY: Micros = 3_000 * MS;
 
 #[derive(Debug)]
-pub enum Event {
+pub(crate) enum Event {
     Tick {
         node: usize,
         incarnation: u32,
@@ -61,35 +61,35 @@ pub enum Event {
     Work(Later),
 }
 
-pub struct World<'a> {
+pub(crate) struct World<'a> {
     pub plan: &'a Plan,
-    pub queue: Queue<Event>,
-    pub random: Random,
-    pub network: Network,
-    pub machines: Vec<Machine>,
-    pub ledger: Ledger,
-    pub trace: Trace,
+    pub(crate) queue: Queue<Event>,
+    pub(crate) random: Random,
+    pub(crate) network: Network,
+    pub(crate) machines: Vec<Machine>,
+    pub(crate) ledger: Ledger,
+    pub(crate) trace: Trace,
     pub stats: Stats,
     pub violation: Option<Violation>,
     /// Faults that wait for their moment.
-    pub lurking: Vec<Fault>,
-    pub moments: Vec<(Moment, usize)>,
+    pub(crate) lurking: Vec<Fault>,
+    pub(crate) moments: Vec<(Moment, usize)>,
     /// Who founded what.
-    pub founders: BTreeMap<Lineage, usize>,
+    pub(crate) founders: BTreeMap<Lineage, usize>,
     /// Which node promised which epoch: to whom, and what it had seen by then.
     pub promises: BTreeMap<(Lineage, usize), (usize, Option<Id>)>,
     pub committed: BTreeMap<Lineage, Id>,
-    pub healed_at: Option<Micros>,
+    pub(crate) healed_at: Option<Micros>,
     pub work: Work,
-    pub stall: Option<Stall>,
-    pub stalled: BTreeSet<usize>,
+    pub(crate) stall: Option<Stall>,
+    pub(crate) stalled: BTreeSet<usize>,
     steady_since: Option<Micros>,
     must_heal: bool,
     done: bool,
 }
 
 impl<'a> World<'a> {
-    pub fn new(plan: &'a Plan, tracing: bool) -> Self {
+    pub(crate) fn new(plan: &'a Plan, tracing: bool) -> Self {
         let mut random = Random::new(plan.seed);
         let network = Network::new(plan.nodes, random.split());
         let mut world = Self {
@@ -156,7 +156,7 @@ impl<'a> World<'a> {
         Clock::new(now, self.random.within(0, 1_000_000), fast)
     }
 
-    pub fn run(mut self) -> (Result<Stats, Violation>, Trace) {
+    pub(crate) fn run(mut self) -> (Result<Stats, Violation>, Trace) {
         while let Some(event) = self.queue.pop() {
             self.stats.steps += 1;
             self.happen(event);
@@ -241,7 +241,7 @@ impl<'a> World<'a> {
         })
     }
 
-    pub fn send(&mut self, from: usize, to: usize, message: Message) {
+    pub(crate) fn send(&mut self, from: usize, to: usize, message: Message) {
         let arrivals: Vec<Micros> = self.network.arrivals(from, to).collect();
         self.stats.messages += 1;
         for after in arrivals {
@@ -250,7 +250,7 @@ impl<'a> World<'a> {
     }
 
     /// The same, after something was brought to the disk.
-    pub fn send_synced(&mut self, from: usize, to: usize, message: Message) {
+    pub(crate) fn send_synced(&mut self, from: usize, to: usize, message: Message) {
         let flush = self.random.within(100, 12 * MS);
         let arrivals: Vec<Micros> = self.network.arrivals(from, to).collect();
         self.stats.messages += 1;
@@ -259,26 +259,26 @@ impl<'a> World<'a> {
         }
     }
 
-    pub fn ms(&self, node: usize) -> u64 {
+    pub(crate) fn ms(&self, node: usize) -> u64 {
         self.machines[node].clock.ms(self.queue.now())
     }
 
-    pub fn note(&mut self, node: usize, what: impl FnOnce() -> String) {
+    pub(crate) fn note(&mut self, node: usize, what: impl FnOnce() -> String) {
         let now = self.queue.now();
         self.trace.note(now, &self.machines[node].name, what);
     }
 
-    pub fn process(&mut self, node: usize) -> &mut Process {
+    pub(crate) fn process(&mut self, node: usize) -> &mut Process {
         self.machines[node].process.as_mut().expect("events reach only processes that run")
     }
 
-    pub fn violated(&mut self, rule: &'static str, what: String) {
+    pub(crate) fn violated(&mut self, rule: &'static str, what: String) {
         let at_us = self.queue.now();
         self.violation.get_or_insert(Violation { rule, what, at_us });
     }
 
     /// Switches a machine on, or wakes it.
-    pub fn up(&mut self, node: usize) {
+    pub(crate) fn up(&mut self, node: usize) {
         if std::mem::take(&mut self.machines[node].asleep) {
             self.note(node, || "wakes up".into());
             self.work.desks[node].woke_at = self.queue.now();
@@ -353,7 +353,7 @@ impl<'a> World<'a> {
     }
 
     /// Ends a process at once.
-    pub fn crash(&mut self, node: usize, older_view: bool) {
+    pub(crate) fn crash(&mut self, node: usize, older_view: bool) {
         let choice = self.random.draw();
         let machine = &mut self.machines[node];
         machine.asleep = false;
@@ -488,12 +488,12 @@ impl<'a> World<'a> {
         self.queue.after(250 * MS, Event::Checks);
     }
 
-    pub fn facts_of(&self, node: usize, of: usize) -> Option<&Rc<Facts>> {
+    pub(crate) fn facts_of(&self, node: usize, of: usize) -> Option<&Rc<Facts>> {
         self.machines[node].process.as_ref()?.known[of].facts.as_ref()
     }
 
     /// How much of a group's order a view holds.
-    pub fn position_in(&self, group: &str, view: Option<Id>) -> Position {
+    pub(crate) fn position_in(&self, group: &str, view: Option<Id>) -> Position {
         let entry = view.map(|view| self.ledger.get(view)).filter(|entry| entry.lineage.group == group);
         entry.map_or_else(Position::default, |entry| entry.position)
     }
@@ -503,14 +503,14 @@ impl<'a> World<'a> {
 const SINGLE_LETTERS: usize = 25;
 
 /// Peers by name: in the order of their numbers.
-pub fn name(node: usize) -> String {
+pub(crate) fn name(node: usize) -> String {
     let letter = char::from(b'a' + (node % SINGLE_LETTERS) as u8);
     let mut name = "z".repeat(node / SINGLE_LETTERS);
     name.push(letter);
     name
 }
 
-pub fn index(peer: &str) -> usize {
+pub(crate) fn index(peer: &str) -> usize {
     let rounds = peer.len().saturating_sub(1);
     rounds * SINGLE_LETTERS + peer.bytes().last().map_or(0, |byte| usize::from(byte - b'a'))
 }

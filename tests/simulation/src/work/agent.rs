@@ -45,7 +45,7 @@ struct Entry {
     offered: Option<(Arc<Object>, Timestamp)>,
 }
 
-pub struct Agent {
+pub(crate) struct Agent {
     entries: BTreeMap<String, Entry>,
     dirty: BTreeSet<String>,
     seen: Option<Seen>,
@@ -61,7 +61,7 @@ pub struct Agent {
 }
 
 impl Agent {
-    pub fn new(now_ms: u64) -> Self {
+    pub(crate) fn new(now_ms: u64) -> Self {
         Self {
             entries: BTreeMap::new(),
             dirty: BTreeSet::new(),
@@ -78,11 +78,11 @@ impl Agent {
         }
     }
 
-    pub fn pod(&self, uid: &str) -> Option<Arc<Pod>> {
+    pub(crate) fn pod(&self, uid: &str) -> Option<Arc<Pod>> {
         self.entries.get(uid)?.wanted.as_ref().map(|(_, pod)| pod.clone())
     }
 
-    pub fn ended(&mut self, observed: &Observed) {
+    pub(crate) fn ended(&mut self, observed: &Observed) {
         let uid = &observed.pod.uid;
         if let Some(entry) = self.entries.get_mut(uid) {
             entry.memory.ended(observed);
@@ -90,7 +90,7 @@ impl Agent {
         }
     }
 
-    pub fn gone(&mut self, uid: &str, id: &str) {
+    pub(crate) fn gone(&mut self, uid: &str, id: &str) {
         if let Some(entry) = self.entries.get_mut(uid) {
             entry.memory.gone(id);
             self.dirty.insert(uid.to_owned());
@@ -131,7 +131,7 @@ fn retry_after_ms(refusals: u32) -> u64 {
 }
 
 impl World<'_> {
-    pub fn tick_agent(&mut self, node: usize) {
+    pub(crate) fn tick_agent(&mut self, node: usize) {
         if !self.work.life(node).agent.linked {
             self.link_engine(node);
         }
@@ -297,7 +297,7 @@ impl World<'_> {
     }
 
     /// The group has ordered something that was asked for at that moment.
-    pub fn confirmed_by_group(&mut self, node: usize, asked_ms: u64, revision: Option<Revision>) {
+    pub(crate) fn confirmed_by_group(&mut self, node: usize, asked_ms: u64, revision: Option<Revision>) {
         let now_ms = self.ms(node);
         let life = self.work.life(node);
         life.agent.confirming = false;
@@ -308,7 +308,7 @@ impl World<'_> {
     }
 
     /// A leader that acts has this node's last answer.
-    pub fn work_led(&mut self, node: usize) {
+    pub(crate) fn work_led(&mut self, node: usize) {
         let now_ms = self.ms(node);
         if let Some(Some(life)) = self.work.desks.get_mut(node).map(|desk| &mut desk.life) {
             life.agent.hold.at_ms = now_ms;
@@ -485,7 +485,7 @@ impl World<'_> {
     }
 
     /// A task does a pod's actions.
-    pub fn perform(&mut self, node: usize, group: &str, uid: &str, actions: Vec<Action>) {
+    pub(crate) fn perform(&mut self, node: usize, group: &str, uid: &str, actions: Vec<Action>) {
         for action in actions {
             match action {
                 Action::StartSandbox { spec } => {
@@ -559,7 +559,7 @@ impl World<'_> {
         }
     }
 
-    pub fn report_answered(&mut self, node: usize, uid: &str, answered: bool) {
+    pub(crate) fn report_answered(&mut self, node: usize, uid: &str, answered: bool) {
         let now_ms = self.ms(node);
         if let Some(entry) = self.entry(node, uid) {
             entry.flying = false;

@@ -12,11 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Rules that a run may violate only by not getting there in time.
-pub const RESTS: &str = "everything asked for runs in the end, nothing else does, and the controllers rest";
+pub(crate) const RESTS: &str =
+    "everything asked for runs in the end, nothing else does, and the controllers rest";
 
 impl World<'_> {
     /// Whether everything is as it was asked for, and nobody writes any more.
-    pub fn work_settled(&mut self) -> Result<(), String> {
+    pub(crate) fn work_settled(&mut self) -> Result<(), String> {
         if self.plan.work.is_none() {
             return Ok(());
         }
@@ -114,7 +115,7 @@ impl World<'_> {
     }
 
     /// After the last moment: views are equal, watches told everything, and no acknowledged write is lost.
-    pub fn check_work_at_the_end(&mut self) {
+    pub(crate) fn check_work_at_the_end(&mut self) {
         if self.plan.work.is_none() {
             return;
         }

@@ -21,7 +21,7 @@ const FIELDS: [&str; 3] = ["first", "second", "third"];
 const SHARED_NAMES: u64 = 4;
 
 /// What a desktop is asked and has not answered.
-pub struct Request {
+pub(crate) struct Request {
     op: usize,
     stage: Stage,
     tries: u32,
@@ -42,7 +42,7 @@ enum Stage {
 }
 
 impl World<'_> {
-    pub fn some_client_writes(&mut self) {
+    pub(crate) fn some_client_writes(&mut self) {
         let Some(load) = &self.plan.work else { return };
         let (every, now) = (load.every, self.queue.now());
         if now >= self.plan.until || self.work.record.ops.len() >= load.writes {
@@ -125,7 +125,7 @@ impl World<'_> {
         self.work.life(node).requests.push(request);
     }
 
-    pub fn tick_requests(&mut self, node: usize) {
+    pub(crate) fn tick_requests(&mut self, node: usize) {
         let now_ms = self.ms(node);
         if self.acting(node).is_some() && self.known_status(node).0.or(self.acting(node)).is_some() {
             self.work.life(node).quorum_until_ms = now_ms + QUORUM_PATIENCE_MS;
@@ -241,7 +241,7 @@ impl World<'_> {
     }
 
     /// What became of a proposal of a request; `lost`: it was sent again, since an answer was lost.
-    pub fn request_answered(
+    pub(crate) fn request_answered(
         &mut self,
         node: usize,
         op: usize,
@@ -301,7 +301,7 @@ impl Request {
         if self.lost { Outcome::Unknown } else { Outcome::Failed }
     }
 
-    pub fn op(&self) -> usize {
+    pub(crate) fn op(&self) -> usize {
         self.op
     }
 }

@@ -18,23 +18,23 @@ use std::rc::Rc;
 const BEGAN_S: i64 = 1_767_225_600;
 
 /// All desktops' work, and what only the simulation knows.
-pub struct Work {
-    pub desks: Vec<Desk>,
-    pub archive: Archive,
-    pub memo: documents::Memo,
-    pub record: Record,
+pub(crate) struct Work {
+    pub(crate) desks: Vec<Desk>,
+    pub(crate) archive: Archive,
+    pub(crate) memo: documents::Memo,
+    pub(crate) record: Record,
     /// Numbers of their own, so that a run without work has the same ones.
-    pub random: Random,
-    pub numbers: u64,
+    pub(crate) random: Random,
+    pub(crate) numbers: u64,
     /// Identities by namespace, name and group: where their containers run.
-    pub identities: BTreeMap<String, BTreeMap<String, usize>>,
-    pub settled_revision: u64,
-    pub roamer: watch::Roamer,
+    pub(crate) identities: BTreeMap<String, BTreeMap<String, usize>>,
+    pub(crate) settled_revision: u64,
+    pub(crate) roamer: watch::Roamer,
 }
 
 /// What a machine keeps.
 #[derive(Default)]
-pub struct Desk {
+pub(crate) struct Desk {
     pub documents: Rc<Replica>,
     pub engine: Engine,
     /// How far its wall clock is off, in microseconds.
@@ -46,7 +46,7 @@ pub struct Desk {
 }
 
 /// What a process knows, and forgets when it ends.
-pub struct Life {
+pub(crate) struct Life {
     pub store: Store,
     /// The store's ids of transactions are those of its whole lineage.
     pub knows_ordered: bool,
@@ -64,7 +64,7 @@ pub struct Life {
 }
 
 impl Life {
-    pub fn new(store: Store, now_ms: u64) -> Self {
+    pub(crate) fn new(store: Store, now_ms: u64) -> Self {
         let seen = store.seen();
         Self {
             watch: watch::Watch::new(&store),
@@ -83,7 +83,7 @@ impl Life {
 }
 
 impl Work {
-    pub fn new(nodes: usize, seed: u64) -> Self {
+    pub(crate) fn new(nodes: usize, seed: u64) -> Self {
         let mut random = Random::new(seed ^ 0x1077_d0e5);
         let desks = (0..nodes).map(|_| {
             let wall_off = random.within(0, 4_000_000) as i64 - 2_000_000;
@@ -103,27 +103,27 @@ impl Work {
         }
     }
 
-    pub fn random(&mut self) -> &mut Random {
+    pub(crate) fn random(&mut self) -> &mut Random {
         &mut self.random
     }
 
-    pub fn number(&mut self) -> u64 {
+    pub(crate) fn number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
     }
 
     /// A node's wall clock.
-    pub fn wall(&self, node: usize, now: u64) -> Timestamp {
+    pub(crate) fn wall(&self, node: usize, now: u64) -> Timestamp {
         let micros = BEGAN_S * 1_000_000 + now as i64 + self.desks[node].wall_off;
         Timestamp::from_microsecond(micros).unwrap_or_default()
     }
 
-    pub fn time(&self, node: usize, now: u64) -> Time {
+    pub(crate) fn time(&self, node: usize, now: u64) -> Time {
         Time(self.wall(node, now))
     }
 
     /// What a running process knows.
-    pub fn life(&mut self, node: usize) -> &mut Life {
+    pub(crate) fn life(&mut self, node: usize) -> &mut Life {
         self.desks[node].life.as_deref_mut().expect("only processes that run do work")
     }
 }

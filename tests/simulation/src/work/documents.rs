@@ -24,7 +24,7 @@ type Answer = (Option<Held>, Option<Held>);
 
 /// Applying the same change to the same document gives the same one: it is done once.
 #[derive(Default)]
-pub struct Memo {
+pub(crate) struct Memo {
     applied: HashMap<Question, Answer>,
     /// Documents without changes that wait, by key, incarnation and heads.
     alike: HashMap<(String, u32, Heads), Held>,
@@ -50,15 +50,15 @@ impl Memo {
     }
 }
 
-pub fn now_ms(now: Micros) -> u64 {
+pub(crate) fn now_ms(now: Micros) -> u64 {
     BEGAN_MS + now / 1_000
 }
 
-pub fn adopted(change: Change) -> Adopted {
+pub(super) fn adopted(change: Change) -> Adopted {
     Adopted { change: change.bytes, heads: change.heads, base: change.base }
 }
 
-pub fn said(held: Option<&Held>) -> Said {
+pub(super) fn said(held: Option<&Held>) -> Said {
     Said {
         tombstoned: replica::is_tombstoned(held),
         deleted: replica::is_deleted(held),
@@ -67,7 +67,7 @@ pub fn said(held: Option<&Held>) -> Said {
 }
 
 impl World<'_> {
-    pub fn apply_change(&mut self, node: usize, key: &str, change: &[u8]) {
+    pub(crate) fn apply_change(&mut self, node: usize, key: &str, change: &[u8]) {
         let now_ms = now_ms(self.queue.now());
         let old = self.work.desks[node].documents.get(key).cloned();
         let Some(new) = self.work.memo.apply(old.as_ref(), key, change, now_ms) else { return };
@@ -79,7 +79,7 @@ impl World<'_> {
     }
 
     /// Brings the changes of committed writes into this node's documents.
-    pub fn take_intent(&mut self, node: usize) {
+    pub(crate) fn take_intent(&mut self, node: usize) {
         let life = self.work.life(node);
         let changes = match life.store.changes_since(life.documents_seen) {
             Ok(changes) => changes,
@@ -98,7 +98,7 @@ impl World<'_> {
     }
 
     /// Tells another one what is in the documents here.
-    pub fn exchange(&mut self, node: usize) {
+    pub(crate) fn exchange(&mut self, node: usize) {
         let now_ms = self.ms(node);
         if now_ms < self.work.life(node).exchange_ms {
             return;
@@ -113,11 +113,11 @@ impl World<'_> {
         }
     }
 
-    pub fn connected_peers(&self, node: usize) -> Vec<usize> {
+    pub(crate) fn connected_peers(&self, node: usize) -> Vec<usize> {
         (0..self.plan.nodes).filter(|peer| *peer != node && self.is_connected(node, *peer)).collect()
     }
 
-    pub fn merge_documents(&mut self, node: usize, theirs: &Replica) {
+    pub(crate) fn merge_documents(&mut self, node: usize, theirs: &Replica) {
         let missing: Vec<(String, Vec<u8>)> = {
             let mine = &self.work.desks[node].documents;
             let different = theirs

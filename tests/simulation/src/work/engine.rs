@@ -15,14 +15,14 @@ const KILLED: i32 = 137;
 const AWAKE: u64 = 500 * MS;
 
 #[derive(Default)]
-pub struct Engine {
+pub(crate) struct Engine {
     pub containers: BTreeMap<String, Observed>,
     made: u64,
     /// The newest binding by which each pod's containers were started here.
     pub obeyed: BTreeMap<String, Attempt>,
 }
 
-pub fn owner(node: usize) -> Owner {
+pub(crate) fn owner(node: usize) -> Owner {
     Owner { cluster: "lab".into(), node: name(node) }
 }
 
@@ -33,7 +33,7 @@ fn identity(pod: &PodId) -> String {
 
 impl Engine {
     /// Makes a container.
-    pub fn create(&mut self, node: usize, spec: &ContainerSpec) -> Option<String> {
+    pub(crate) fn create(&mut self, node: usize, spec: &ContainerSpec) -> Option<String> {
         self.made += 1;
         let id = format!("{}{}", name(node), self.made);
         let found = Found {
@@ -48,20 +48,20 @@ impl Engine {
         Some(id)
     }
 
-    pub fn of_pod<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = &'a Observed> {
+    pub(crate) fn of_pod<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = &'a Observed> {
         self.containers.values().filter(move |container| container.pod.uid == uid)
     }
 }
 
 impl World<'_> {
     /// The group whose order a machine's view holds, by which its agent plans; empty for none.
-    pub fn group_in_view(&self, node: usize) -> String {
+    pub(crate) fn group_in_view(&self, node: usize) -> String {
         let lineage = self.work.desks[node].life.as_ref().and_then(|life| life.store.lineage());
         lineage.map_or_else(String::new, |lineage| lineage.group.clone())
     }
 
     /// Starts what was planned for a group.
-    pub fn start_container(&mut self, node: usize, group: &str, id: &str) {
+    pub(crate) fn start_container(&mut self, node: usize, group: &str, id: &str) {
         let now = self.queue.now();
         let at = self.work.wall(node, now);
         let Some(container) = self.work.desks[node].engine.containers.get_mut(id) else { return };
@@ -94,7 +94,7 @@ impl World<'_> {
         }
     }
 
-    pub fn end_container(&mut self, node: usize, id: &str, code: i32) {
+    pub(crate) fn end_container(&mut self, node: usize, id: &str, code: i32) {
         let at = self.work.wall(node, self.queue.now());
         let Some(container) = self.work.desks[node].engine.containers.get_mut(id) else { return };
         let RunState::Running { started_at } = container.state else { return };
@@ -107,7 +107,7 @@ impl World<'_> {
         }
     }
 
-    pub fn remove_container(&mut self, node: usize, id: &str) {
+    pub(crate) fn remove_container(&mut self, node: usize, id: &str) {
         let Some(container) = self.work.desks[node].engine.containers.remove(id) else { return };
         self.forget_identity(&container.pod, id, container.single);
         if let Some(life) = &mut self.work.desks[node].life {
@@ -124,7 +124,7 @@ impl World<'_> {
     }
 
     /// The machine is off: nothing runs on it.
-    pub fn stop_engine(&mut self, node: usize) {
+    pub(crate) fn stop_engine(&mut self, node: usize) {
         let at = self.work.wall(node, self.queue.now());
         let engine = &mut self.work.desks[node].engine;
         for container in engine.containers.values_mut() {
@@ -151,7 +151,7 @@ impl World<'_> {
     }
 
     /// Identities on a desktop that has been awake for a moment.
-    pub fn check_identities_of(&mut self, node: usize) {
+    pub(crate) fn check_identities_of(&mut self, node: usize) {
         let here: Vec<String> = self
             .work
             .identities

@@ -24,7 +24,7 @@ const DEAD_AFTER_MS: u64 = 1_500;
 
 /// Who waits for a transaction's outcome.
 #[derive(Clone, Debug)]
-pub enum Waiter {
+pub(crate) enum Waiter {
     Peer { from: usize, number: u64 },
     Plan(u64),
     Adoption(u64),
@@ -32,7 +32,7 @@ pub enum Waiter {
 }
 
 /// A raft leader's term, and its turn while it acts.
-pub struct Duties {
+pub(crate) struct Duties {
     of: (Rc<Lineage>, u64),
     /// What is in the log and not committed.
     pub ordering: BTreeMap<Id, Vec<Waiter>>,
@@ -72,7 +72,7 @@ enum Stage {
 
 impl World<'_> {
     /// Once every tick.
-    pub fn tick_duties(&mut self, node: usize) {
+    pub(crate) fn tick_duties(&mut self, node: usize) {
         let same_term = |duties: &Duties, world: &Self| {
             world.part(node).is_some_and(|part| part.lineage == duties.of.0 && part.term == duties.of.1)
         };
@@ -130,7 +130,7 @@ impl World<'_> {
     }
 
     /// Takes a transaction to be ordered; `false` if this node does not act.
-    pub fn take_transaction(&mut self, node: usize, txn: Txn, waiter: Waiter) -> bool {
+    pub(crate) fn take_transaction(&mut self, node: usize, txn: Txn, waiter: Waiter) -> bool {
         let acts = self.acts(node);
         match self.acting_now(node) {
             Some((_, incoming)) if acts => {
@@ -276,7 +276,7 @@ impl World<'_> {
     }
 
     /// A transaction that this node ordered took place, or was refused.
-    pub fn settle_waiter(&mut self, node: usize, waiter: Waiter, result: Result<Applied, Refused>) {
+    pub(crate) fn settle_waiter(&mut self, node: usize, waiter: Waiter, result: Result<Applied, Refused>) {
         match waiter {
             Waiter::Nobody => {}
             Waiter::Peer { from, number } => {

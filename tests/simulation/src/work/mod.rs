@@ -94,7 +94,7 @@ pub(super) enum Later {
 
 impl World<'_> {
     /// What is due on a desktop that runs.
-    pub fn tick_work(&mut self, node: usize) {
+    pub(crate) fn tick_work(&mut self, node: usize) {
         if self.plan.work.is_none() || self.work.desks[node].life.is_none() {
             return;
         }
@@ -107,7 +107,7 @@ impl World<'_> {
         self.tick_watch(node);
     }
 
-    pub fn happen_later(&mut self, later: Later) {
+    pub(crate) fn happen_later(&mut self, later: Later) {
         match later {
             Later::Writes => self.some_client_writes(),
             Later::Performs { node, crashes, group, uid, actions } => {
@@ -131,7 +131,7 @@ impl World<'_> {
         }
     }
 
-    pub fn receive_work(&mut self, from: usize, node: usize, message: &Message) {
+    pub(crate) fn receive_work(&mut self, from: usize, node: usize, message: &Message) {
         if self.work.desks[node].life.is_none() {
             return;
         }
@@ -144,7 +144,7 @@ impl World<'_> {
     }
 
     /// A process begins, with what its disk holds.
-    pub fn work_up(&mut self, node: usize) {
+    pub(crate) fn work_up(&mut self, node: usize) {
         if self.plan.work.is_none() {
             return;
         }
@@ -160,7 +160,7 @@ impl World<'_> {
     }
 
     /// The machine is off.
-    pub fn work_down(&mut self, node: usize) {
+    pub(crate) fn work_down(&mut self, node: usize) {
         let Some(life) = self.work.desks[node].life.take() else { return };
         life.requests
             .iter()
@@ -169,7 +169,7 @@ impl World<'_> {
     }
 
     /// It has left: its containers are gone, its documents stay on its disk.
-    pub fn work_left(&mut self, node: usize) {
+    pub(crate) fn work_left(&mut self, node: usize) {
         self.work.desks[node].forgot += 1;
         self.work.desks[node].engine.containers.clear();
     }

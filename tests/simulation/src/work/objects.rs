@@ -5,12 +5,12 @@ use gaggle_sched::state::{Key, Resource};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 
-pub const NAMESPACE: &str = "default";
+pub(crate) const NAMESPACE: &str = "default";
 /// Named by the cluster's tag, which needs no record of its build.
-pub const IMAGE: &str = "gaggle.internal/all/program:1";
+pub(crate) const IMAGE: &str = "gaggle.internal/all/program:1";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     Deployment,
     StatefulSet,
     Job,
@@ -19,7 +19,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub fn key(self, name: &str) -> Key {
+    pub(super) fn key(self, name: &str) -> Key {
         let resource = match self {
             Self::Deployment => Resource::new("apps", "deployments"),
             Self::StatefulSet => Resource::new("apps", "statefulsets"),
@@ -30,7 +30,7 @@ impl Kind {
     }
 }
 
-pub fn object(kind: Kind, name: &str, uid: &str, born: &str, random: &mut Random) -> Value {
+pub(crate) fn object(kind: Kind, name: &str, uid: &str, born: &str, random: &mut Random) -> Value {
     let metadata = json!({
         "name": name, "namespace": NAMESPACE, "uid": uid, "creationTimestamp": born, "generation": 1,
         "annotations": {},
@@ -95,7 +95,7 @@ fn template(labels: &Value, restart: &str) -> Value {
 }
 
 /// When a pod's program ends by itself, in milliseconds, and with which code.
-pub fn program(pod: &Pod, random: &mut Random) -> Option<(u64, i32)> {
+pub(crate) fn program(pod: &Pod, random: &mut Random) -> Option<(u64, i32)> {
     let labels = pod.metadata.labels.as_ref();
     let of_job = labels.is_some_and(|labels| labels.contains_key("job-name"));
     match (of_job, random.permille(40)) {

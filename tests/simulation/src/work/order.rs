@@ -17,13 +17,13 @@ use std::sync::Arc;
 const CHECKPOINT_EVERY: u32 = 64;
 
 /// What came of an entry, as who applied it first found.
-pub struct Came {
+pub(crate) struct Came {
     pub changes: Vec<Arc<Change>>,
 }
 
 /// States and changes of everything that was committed.
 #[derive(Default)]
-pub struct Archive {
+pub(crate) struct Archive {
     checkpoints: BTreeMap<Id, Frozen>,
     came: BTreeMap<Id, Rc<Came>>,
     /// Of each founding: the indexes of Jobs (by uid) that were seen to be finished.
@@ -32,7 +32,7 @@ pub struct Archive {
 
 impl Archive {
     /// The last entry up to this one by which readers saw something change.
-    pub fn last_seen(&self, ledger: &Ledger, id: Id) -> Id {
+    pub(crate) fn last_seen(&self, ledger: &Ledger, id: Id) -> Id {
         let changed = |(id, entry): &(Id, &Entry)| {
             matches!(entry.what, Content::Founding)
                 || self.came.get(id).is_some_and(|came| !came.changes.is_empty())
@@ -41,7 +41,7 @@ impl Archive {
     }
 
     /// The state that holds everything up to an entry.
-    pub fn state_at(&self, ledger: &Ledger, id: Id, bug: Bug) -> Store {
+    pub(crate) fn state_at(&self, ledger: &Ledger, id: Id, bug: Bug) -> Store {
         let mut path = Vec::new();
         let mut store = None;
         for (at, entry) in ledger.back_from(id) {
@@ -91,7 +91,7 @@ fn without_compare(txn: &Txn) -> Txn {
 }
 
 /// Who of the machines has an entry in its log or its view.
-pub fn held_by(world: &World<'_>, id: Id) -> BTreeSet<usize> {
+pub(crate) fn held_by(world: &World<'_>, id: Id) -> BTreeSet<usize> {
     let holds = |machine: &crate::safety::node::Machine| {
         let head = machine.disk.part.as_ref().map(|part| part.head);
         let view = machine.process.as_ref().and_then(|process| process.view);
@@ -105,12 +105,12 @@ impl World<'_> {
         self.plan.work.as_ref().map_or(Bug::None, |load| load.bug)
     }
 
-    pub fn state_at(&self, id: Id) -> Store {
+    pub(crate) fn state_at(&self, id: Id) -> Store {
         self.work.archive.state_at(&self.ledger, id, self.bug())
     }
 
     /// A group begins at this entry, with what `before` holds.
-    pub fn work_founded(&mut self, before: Option<Id>, id: Id) {
+    pub(crate) fn work_founded(&mut self, before: Option<Id>, id: Id) {
         if self.plan.work.is_none() {
             return;
         }
@@ -123,7 +123,7 @@ impl World<'_> {
     }
 
     /// A node's view went from one entry to another.
-    pub fn work_view(&mut self, node: usize, old: Option<Id>, new: Id) {
+    pub(crate) fn work_view(&mut self, node: usize, old: Option<Id>, new: Id) {
         if self.plan.work.is_none() || self.work.desks[node].life.is_none() || old == Some(new) {
             return;
         }
@@ -276,7 +276,7 @@ impl World<'_> {
     }
 
     /// The intent of what a node's view and its log hold goes into its documents, before both end.
-    pub fn work_keep_intent(&mut self, node: usize) {
+    pub(crate) fn work_keep_intent(&mut self, node: usize) {
         if self.plan.work.is_none() || self.work.desks[node].life.is_none() {
             return;
         }

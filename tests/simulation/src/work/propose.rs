@@ -13,7 +13,7 @@ const ASK_AGAIN_MS: u64 = 100;
 const CATCH_UP_MS: u64 = 3_000;
 
 /// What desktops say to each other about work.
-pub enum Message {
+pub(crate) enum Message {
     Propose {
         number: u64,
         txn: Rc<Txn>,
@@ -40,14 +40,14 @@ impl std::fmt::Debug for Message {
 }
 
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub(crate) enum Answer {
     Ordered(Result<Applied, Refused>),
     NotLeader,
 }
 
 /// What a proposal is for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Purpose {
+pub(crate) enum Purpose {
     Request(usize),
     Status(String),
     /// Asked at this moment.
@@ -56,12 +56,12 @@ pub enum Purpose {
 
 /// How a proposal ended without an order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unavailable {
+pub(crate) enum Unavailable {
     NoQuorum,
     Unknown,
 }
 
-pub struct Proposal {
+pub(crate) struct Proposal {
     txn: Rc<Txn>,
     purpose: Purpose,
     begun_ms: u64,
@@ -73,7 +73,7 @@ pub struct Proposal {
 }
 
 impl World<'_> {
-    pub fn propose(&mut self, node: usize, mut txn: Txn, purpose: Purpose) -> u64 {
+    pub(crate) fn propose(&mut self, node: usize, mut txn: Txn, purpose: Purpose) -> u64 {
         let (number, begun_ms) = (self.work.number(), self.ms(node));
         txn.id = Some(TxnId(number, node as u64));
         let txn = Rc::new(txn);
@@ -83,7 +83,7 @@ impl World<'_> {
         number
     }
 
-    pub fn tick_proposals(&mut self, node: usize) {
+    pub(crate) fn tick_proposals(&mut self, node: usize) {
         let numbers: Vec<u64> = self.work.life(node).proposals.keys().copied().collect();
         for number in numbers {
             self.tend_proposal(node, number);
@@ -129,14 +129,14 @@ impl World<'_> {
         }
     }
 
-    pub fn on_propose(&mut self, from: usize, node: usize, number: u64, txn: &Rc<Txn>) {
+    pub(crate) fn on_propose(&mut self, from: usize, node: usize, number: u64, txn: &Rc<Txn>) {
         let waiter = Waiter::Peer { from, number };
         if !self.take_transaction(node, (**txn).clone(), waiter) {
             self.answer(node, from, number, Answer::NotLeader);
         }
     }
 
-    pub fn on_answer_to_proposal(&mut self, node: usize, number: u64, answer: Answer) {
+    pub(crate) fn on_answer_to_proposal(&mut self, node: usize, number: u64, answer: Answer) {
         let now_ms = self.ms(node);
         if self.work.desks[node].life.is_none() {
             return;
@@ -177,7 +177,7 @@ impl World<'_> {
     }
 
     /// Who had a write of a client when it was acknowledged.
-    pub fn note_holders(&mut self, from: usize, number: u64, id: crate::safety::ledger::Id) {
+    pub(crate) fn note_holders(&mut self, from: usize, number: u64, id: crate::safety::ledger::Id) {
         let Some(life) = &self.work.desks[from].life else { return };
         let Some(Proposal { purpose: Purpose::Request(op), .. }) = life.proposals.get(&number) else {
             return;

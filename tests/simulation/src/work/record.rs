@@ -50,7 +50,7 @@ pub struct Record {
 }
 
 /// Where a field's value stands.
-pub fn field_of<'v>(object: &'v Value, field: &str) -> Option<&'v str> {
+pub(crate) fn field_of<'v>(object: &'v Value, field: &str) -> Option<&'v str> {
     object.get("metadata")?.get("annotations")?.get(field)?.as_str()
 }
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 const ROAMS_PERMILLE: u64 = 30;
 
 /// What the watch has told so far.
-pub struct Watch {
+pub(crate) struct Watch {
     seen: Seen,
     objects: BTreeMap<Key, Revision>,
     /// The group of the list that the watch began with.
@@ -22,7 +22,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    pub fn new(store: &Store) -> Self {
+    pub(crate) fn new(store: &Store) -> Self {
         Self { seen: store.seen(), objects: list(store), group: group_of(store), highest: store.revision() }
     }
 
@@ -82,7 +82,7 @@ impl Watch {
 
 /// A client with a revision and no desktop of its own. Wherever it asks, its revision is valid there, or it is told that it
 /// is not (410) and lists again, or it is not known there yet and it waits.
-pub struct Roamer {
+pub(crate) struct Roamer {
     /// Numbers of its own: where it goes must not change what happens.
     random: Random,
     /// What it was told, and the entry up to which that goes, which it does not know.
@@ -90,7 +90,7 @@ pub struct Roamer {
 }
 
 impl Roamer {
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self { random: Random::new(seed ^ 0x0a3e_11e7), shown: None }
     }
 
@@ -139,7 +139,7 @@ fn group_of(store: &Store) -> Option<String> {
 }
 
 impl World<'_> {
-    pub fn tick_watch(&mut self, node: usize) {
+    pub(crate) fn tick_watch(&mut self, node: usize) {
         let life = self.work.life(node);
         if let Err(what) = life.watch.advance(&life.store) {
             let what = format!("{}: {what}", name(node));
@@ -162,7 +162,7 @@ impl World<'_> {
         }
     }
 
-    pub fn check_watch(&mut self, node: usize) {
+    pub(crate) fn check_watch(&mut self, node: usize) {
         let Some(life) = &self.work.desks[node].life else { return };
         if !life.watch.is_whole(&life.store) {
             let what = format!("{}: the watch has not told what the view holds", name(node));

@@ -23,7 +23,7 @@ const CONCURRENCY: usize = 3;
 
 /// Measures workflows and queues on three test nodes.
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -43,7 +43,7 @@ enum Part {
     Queue,
 }
 
-pub fn main(arguments: Arguments) -> Result<()> {
+pub(crate) fn main(arguments: Arguments) -> Result<()> {
     let Arguments { binary, parts } = arguments;
     for part in if parts.is_empty() { Part::value_variants() } else { &parts } {
         let bench = Bench::new(BenchConfig { binary: binary.clone(), ..BenchConfig::desktops(3) })?;

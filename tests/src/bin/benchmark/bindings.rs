@@ -18,7 +18,7 @@ const PODS_PER_NODE: u32 = 110;
 
 /// Measures how fast one thread binds the pending pods of a Job, and what the node controller costs.
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The sizes of the clusters.
     #[arg(long, value_delimiter = ',', default_value = "100,1000,5000")]
     nodes: Vec<u32>,
@@ -27,7 +27,7 @@ pub struct Arguments {
     pods: u32,
 }
 
-pub fn main(arguments: Arguments) -> Result<()> {
+pub(crate) fn main(arguments: Arguments) -> Result<()> {
     let Arguments { nodes, pods } = arguments;
     println!("nodes  bindings/s  longest call (ms)  node controller (ms)");
     for count in nodes {

@@ -12,7 +12,7 @@ const DEADLINE: Duration = Duration::from_secs(400);
 
 /// Runs short tasks of `gaggle map` on each size of cluster, and counts what went wrong.
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -29,7 +29,7 @@ pub struct Arguments {
     logs: Option<PathBuf>,
 }
 
-pub fn main(arguments: Arguments) -> Result<()> {
+pub(crate) fn main(arguments: Arguments) -> Result<()> {
     for &count in &arguments.nodes {
         let bench =
             Bench::new(BenchConfig { binary: arguments.binary.clone(), ..BenchConfig::desktops(count) })?;

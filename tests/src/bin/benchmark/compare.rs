@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 /// Kills, cuts off and brings back desktops under gaggle and under Docker Swarm, and prints the medians.
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -26,7 +26,7 @@ pub struct Arguments {
     strict: bool,
 }
 
-pub fn main(arguments: Arguments) -> ExitCode {
+pub(crate) fn main(arguments: Arguments) -> ExitCode {
     match compare(&arguments) {
         Ok(0) => ExitCode::SUCCESS,
         Ok(_) => ExitCode::from(u8::from(arguments.strict)),

@@ -13,7 +13,7 @@ const SETTLE: Duration = Duration::from_secs(15);
 
 /// Measures idle daemons, each with a Docker engine of its own, in a cluster of three nodes and in a large one.
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -25,7 +25,7 @@ pub struct Arguments {
     seconds: u64,
 }
 
-pub fn main(arguments: Arguments) -> Result<()> {
+pub(crate) fn main(arguments: Arguments) -> Result<()> {
     let Arguments { binary, nodes, seconds } = arguments;
     println!("per node: mean (maximum)");
     let period = Duration::from_secs(seconds);

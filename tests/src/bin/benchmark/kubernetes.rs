@@ -26,7 +26,7 @@ const MAPS: [(&str, u64, u64, &str); 3] = [
 
 /// Measures start-up, idle cost, short pods and `gaggle map`. Each round has new clusters, which run one after the other.
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -46,7 +46,7 @@ struct Subject<'a> {
     programs: &'a [&'a str],
 }
 
-pub fn main(arguments: Arguments) -> Result<()> {
+pub(crate) fn main(arguments: Arguments) -> Result<()> {
     let Arguments { binary, programs, rounds } = arguments;
     let mut results = Vec::new();
     for round in 1..=rounds {

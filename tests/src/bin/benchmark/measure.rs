@@ -23,7 +23,7 @@ const IDLES: Duration = Duration::from_secs(20);
 
 /// Measures gaggle on a bench of three desktops, against bare Docker engines in the same run.
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -57,7 +57,7 @@ impl Figure {
     }
 }
 
-pub fn main(arguments: Arguments) -> ExitCode {
+pub(crate) fn main(arguments: Arguments) -> ExitCode {
     match measure(&arguments) {
         Ok(0) => ExitCode::SUCCESS,
         Ok(_) => ExitCode::from(u8::from(arguments.strict)),

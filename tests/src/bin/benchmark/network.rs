@@ -15,7 +15,7 @@ const ROUNDS: usize = 7;
 
 /// Measures the pod network between three test nodes on links of 1 Gbit/s.
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -27,7 +27,7 @@ pub struct Arguments {
     serve: bool,
 }
 
-pub fn main(arguments: Arguments) -> Result<()> {
+pub(crate) fn main(arguments: Arguments) -> Result<()> {
     let Arguments { binary, seconds, serve } = arguments;
     if serve {
         return serve_forever();

@@ -13,13 +13,13 @@ const WINDOW: Duration = Duration::from_secs(30);
 
 /// Measures, on one test node, the owner's speed beside busy pods, a pause, and the cost of metrics.
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
 }
 
-pub fn main(arguments: Arguments) -> Result<()> {
+pub(crate) fn main(arguments: Arguments) -> Result<()> {
     let bench = Bench::new(BenchConfig { binary: arguments.binary, ..BenchConfig::desktops(1) })?;
     let node = bench.desktop(1);
     node.load(&bench.image(&Image::busybox())?)?;

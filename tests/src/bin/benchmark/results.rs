@@ -23,7 +23,7 @@ const SAMPLED_SECONDS: usize = 15;
 
 /// Fills a volume with results of `gaggle map`, under this build and under an earlier release.
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -37,7 +37,7 @@ pub struct Arguments {
     nodes: usize,
 }
 
-pub fn main(arguments: Arguments) -> Result<()> {
+pub(crate) fn main(arguments: Arguments) -> Result<()> {
     let earlier = match &arguments.baseline {
         Some(binary) => Some(fill("baseline", &start(&arguments, Some(binary.clone()))?, arguments.runs)?),
         None => None,

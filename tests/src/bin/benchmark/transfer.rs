@@ -15,7 +15,7 @@ const DEADLINE: Duration = Duration::from_secs(900);
 
 /// Measures transfers between three test nodes on links of 1 Gbit/s.
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -42,7 +42,7 @@ pub struct Arguments {
     new_docker: Option<String>,
 }
 
-pub fn main(arguments: Arguments) -> Result<()> {
+pub(crate) fn main(arguments: Arguments) -> Result<()> {
     let Arguments { binary, file_mb, image_mb, copies, relayed, rebuild, rebuild_mb, new_docker } = arguments;
     if rebuild {
         return [None, new_docker.as_deref()]

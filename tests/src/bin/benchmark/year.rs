@@ -12,7 +12,7 @@ const PANEL: (u32, u32) = (420, 170);
 
 /// Runs a lab's year of `gaggle map` on three small disks, in under an hour.
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -29,7 +29,7 @@ pub struct Arguments {
     logs: Option<PathBuf>,
 }
 
-pub fn main(arguments: Arguments) -> Result<()> {
+pub(crate) fn main(arguments: Arguments) -> Result<()> {
     let bench = Bench::new(BenchConfig { binary: arguments.binary, ..BenchConfig::desktops(year::NODES) })?;
     let samples = year::run(&bench, arguments.runs.into(), Duration::from_secs(arguments.seconds));
     if let Some(dir) = &arguments.logs {

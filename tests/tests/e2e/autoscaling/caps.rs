@@ -17,6 +17,6 @@ ok gaggle map --image busybox --on kubernetes.io/hostname=d1 -o out --param n=1 
 [ "$(xargs < out/n-1)" = "$((tasks / 4)) $memory" ]
 "#;
 
-pub fn pods_leave_a_quarter_to_the_owner(bench: &Bench) -> Result<()> {
+pub(crate) fn pods_leave_a_quarter_to_the_owner(bench: &Bench) -> Result<()> {
     script(bench.desktop(1), "caps", CAPS).map(drop)
 }

@@ -5,7 +5,7 @@ use gaggle_lab::bench::Bench;
 use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use std::time::Instant;
 
-pub fn load_through_a_service_scales_a_deployment_up_and_down(bench: &Bench) -> Result<()> {
+pub(crate) fn load_through_a_service_scales_a_deployment_up_and_down(bench: &Bench) -> Result<()> {
     let node = bench.desktop(2);
     node.apply(include_str!("../../../../examples/autoscale.yaml"))?;
     let lost = r#"{"apiVersion": "autoscaling/v1", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "lost"},

@@ -1,7 +1,7 @@
 //! Replicas, pod sizes and nodes follow the load, and give way to owners.
 
-pub mod caps;
-pub mod horizontal;
+pub(crate) mod caps;
+pub(crate) mod horizontal;
 mod owners;
 mod pressure;
 mod sleep;
@@ -38,7 +38,7 @@ fn sized_deployment(name: &str, replicas: usize, resources: Value) -> Result<Val
 }
 
 /// A Job of this pod, which may not fail.
-pub fn job(pod: &Value, completions: usize, parallelism: usize) -> String {
+pub(crate) fn job(pod: &Value, completions: usize, parallelism: usize) -> String {
     let template = json!({"metadata": {"labels": pod["metadata"]["labels"]}, "spec": pod["spec"]});
     let spec = json!({"backoffLimit": 0, "completions": completions, "parallelism": parallelism, "template": template});
     json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": pod["metadata"]["name"]}, "spec": spec}).to_string()

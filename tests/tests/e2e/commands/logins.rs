@@ -96,7 +96,7 @@ ok squashed gaggle map --image logins:1 -o mixed /var/lib/roots/in -- cat {input
 ok gaggle delete workflows --all; ok gaggle volume rm -r gaggle-map
 "#;
 
-pub fn a_login_needs_no_sudo_and_sudo_works_in_a_squashed_home(bench: &Bench) -> Result<()> {
+pub(crate) fn a_login_needs_no_sudo_and_sudo_works_in_a_squashed_home(bench: &Bench) -> Result<()> {
     let node = bench.desktop(1);
     let image = bench.image(&Image::named(&["logins:1"]))?;
     node.gaggle(&format!("image load '{}'", image.display()))?.ok()?;

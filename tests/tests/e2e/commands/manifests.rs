@@ -176,7 +176,7 @@ ok curl -sSk --noproxy '*' -H "Authorization: Bearer $(kubectl config view --raw
 says '"mode": "off"' '"lit": true' '"y": "n"'
 "#;
 
-pub fn side_by_side(node: &Desktop) -> Result<()> {
+pub(super) fn side_by_side(node: &Desktop) -> Result<()> {
     script(node, "", DEFINITION)?;
     node.make_kubeconfig()?;
     let compared = files().into_iter().map(|(name, bytes)| compare(node, name, &bytes).context(name));

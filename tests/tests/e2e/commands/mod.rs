@@ -1,8 +1,8 @@
 //! gaggle's own commands, typed as people type them.
 
-pub mod logins;
+pub(crate) mod logins;
 mod manifests;
-pub mod map;
+pub(crate) mod map;
 mod verbs;
 mod which_cluster;
 
@@ -25,7 +25,7 @@ set -ex
 "#;
 
 /// Runs a script in a directory of its own, where `gaggle` talks to the node's daemon.
-pub fn script(node: &Desktop, name: &str, text: &str) -> Result<String> {
+pub(crate) fn script(node: &Desktop, name: &str, text: &str) -> Result<String> {
     script_within(node, name, text, SCRIPT_SECONDS)
 }
 
@@ -70,6 +70,6 @@ fn all(results: impl IntoIterator<Item = Result<()>>) -> Result<()> {
     Ok(())
 }
 
-pub fn verbs_and_manifests_work_as_in_kubectl(bench: &Bench) -> Result<()> {
+pub(crate) fn verbs_and_manifests_work_as_in_kubectl(bench: &Bench) -> Result<()> {
     all([manifests::side_by_side(bench.desktop(1)), verbs::check(bench)])
 }

@@ -95,7 +95,7 @@ ok gaggle get deploy/web -o yaml; says "it's here"
 exits 2 gaggle aply; says apply
 "#;
 
-pub fn check(bench: &Bench) -> Result<()> {
+pub(super) fn check(bench: &Bench) -> Result<()> {
     let (node, spare) =
         (bench.desktop(1), bench.image(&Image { label: "spare".into(), ..Image::named(&["spare:1"]) })?);
     bench.each(|node| node.load(&spare))?;

@@ -39,7 +39,7 @@ fn succeeds(node: &Desktop, name: &str) -> Result<()> {
     Ok(())
 }
 
-pub fn pod_fields_are_honoured_or_reported_and_pod_security_is_enforced(bench: &Bench) -> Result<()> {
+pub(crate) fn pod_fields_are_honoured_or_reported_and_pod_security_is_enforced(bench: &Bench) -> Result<()> {
     let node = bench.desktop(1);
     node.exec_with("DOCKER_BUILDKIT=0 docker build --network none -t pond:1 -", POND)?.ok()?;
     let checks: [Check; 5] = [

@@ -7,7 +7,7 @@ use gaggle_lab::testing::kube::{SOON, deployment, pod};
 
 const CONFINED: &str = include_str!("../../../pods/restricted.yaml");
 
-pub fn an_editor_gets_only_confined_pods(node: &Desktop) -> Result<()> {
+pub(super) fn an_editor_gets_only_confined_pods(node: &Desktop) -> Result<()> {
     node.kubectl("label namespace default pod-security.kubernetes.io/enforce=restricted")?.ok()?;
     node.kubectl("create rolebinding ann --clusterrole=edit --user=ann")?.ok()?;
     let ann = |line: &str, input: &str| node.kubectl_with(&format!("--as=ann {line}"), input);

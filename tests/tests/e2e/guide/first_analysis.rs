@@ -11,7 +11,7 @@ use std::time::Duration;
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Does what the page says. `run` runs a script in the user's home directory, and returns its standard output.
-pub fn follow(page: &str, proxy: &PackageProxy, run: impl Fn(&str) -> Result<String>) -> Result<()> {
+pub(crate) fn follow(page: &str, proxy: &PackageProxy, run: impl Fn(&str) -> Result<String>) -> Result<()> {
     let mut output = String::new();
     for (language, text) in blocks(page) {
         match language {

@@ -1,6 +1,6 @@
 //! Runs the commands of the guides as they are written.
 
-pub mod first_analysis;
+pub(crate) mod first_analysis;
 mod page;
 mod troubleshooting;
 
@@ -14,13 +14,13 @@ use std::time::{Duration, Instant};
 
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(180);
 
-pub fn read_page(name: &str) -> Result<String> {
+pub(crate) fn read_page(name: &str) -> Result<String> {
     Ok(std::fs::read_to_string(crate::skim::root().join("docs").join(name))?)
 }
 
 /// Wraps a block so that it behaves as in a user's terminal, where exported variables persist.
 /// The test is root already, and its nodes share a file system, so each needs its own data directory.
-pub fn script(node: &Desktop, block: &str) -> String {
+pub(crate) fn script(node: &Desktop, block: &str) -> String {
     format!(
         "set -e; cd; umask 022; unset KUBECONFIG; touch exports; . ./exports
          sudo() {{ \"$@\"; }}
@@ -81,7 +81,7 @@ fn section<'a>(page: &'a str, heading: &str) -> Result<&'a str> {
 }
 
 #[track_caller]
-pub fn wait_for_line(bench: &Bench, node: &Desktop, text: &str) -> Result<()> {
+pub(crate) fn wait_for_line(bench: &Bench, node: &Desktop, text: &str) -> Result<()> {
     bench.wait_until(SOON, text, || Ok(node.daemon_log().contains(text).then_some(())))
 }
 

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 
 /// Each block's language and text.
-pub fn blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
+pub(super) fn blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
     page.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'))
 }
 
@@ -20,7 +20,7 @@ fn steady(line: &str, is_measured: bool) -> String {
 }
 
 /// Each line that is `shown` must be in the `output`. `…` stands for lines that are left out, or for the rest of one.
-pub fn check_shown(shown: &str, output: &str) -> Result<()> {
+pub(super) fn check_shown(shown: &str, output: &str) -> Result<()> {
     for line in shown.lines() {
         let is_measured = line.contains("iB");
         let real: Vec<_> = output.lines().map(|real| steady(real, is_measured)).collect();

@@ -19,7 +19,7 @@ const MISTAKES: [&str; 8] = [
 ];
 
 /// The cluster has the nodes 1 and 2. It ends without quorum.
-pub fn messages_and_remedies_are_real(bench: &Bench) -> Result<()> {
+pub(super) fn messages_and_remedies_are_real(bench: &Bench) -> Result<()> {
     let node = bench.desktop(1);
     let mut mistakes = MISTAKES.iter();
     for (language, text) in blocks(&read_page("troubleshooting.md")?) {

@@ -17,13 +17,13 @@ use std::time::Duration;
 const INSTALLED_WITHIN: Duration = Duration::from_secs(400);
 
 /// Returns its directory.
-pub fn install_new_docker() -> Result<String> {
+pub(crate) fn install_new_docker() -> Result<String> {
     let mut setup = Command::new(root().join("scripts/setup"));
     setup.arg("--new-docker");
     Ok(finish(setup, INSTALLED_WITHIN)?.trim().to_owned())
 }
 
-pub fn switch_engine(node: &Desktop, new_docker: &str) -> Result<()> {
+pub(crate) fn switch_engine(node: &Desktop, new_docker: &str) -> Result<()> {
     node.engine().signal(Signal::SIGTERM)?;
     node.engine().wait_end(SOON)?;
     node.start_engine_from(Some(new_docker))

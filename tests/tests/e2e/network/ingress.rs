@@ -7,7 +7,7 @@ use gaggle_tests::network::{server, service};
 use serde_json::json;
 use std::time::Duration;
 
-pub fn ingress_routes_by_host_and_path(bench: &Bench) -> Result<()> {
+pub(super) fn ingress_routes_by_host_and_path(bench: &Bench) -> Result<()> {
     let (one, node) = (bench.desktop(1), bench.desktop(1).address());
     let (key, certificate) = (one.dir().join("tls.key"), one.dir().join("tls.crt"));
     let (key, certificate) = (key.display(), certificate.display());
@@ -61,7 +61,7 @@ pub fn ingress_routes_by_host_and_path(bench: &Bench) -> Result<()> {
 }
 
 /// Cuts d3's power.
-pub fn ingress_gives_up_on_silent_peers_only(bench: &Bench) -> Result<()> {
+pub(super) fn ingress_gives_up_on_silent_peers_only(bench: &Bench) -> Result<()> {
     let one = bench.desktop(1);
     let mut objects = Vec::new();
     for (name, node) in [("slow", "d2"), ("lost", "d3")] {

@@ -29,7 +29,7 @@ fn resolve(name: &str) -> String {
     format!("python3 -c \"import socket; print(socket.gethostbyname_ex('{name}'))\"")
 }
 
-pub fn cluster_names_resolve(bench: &Bench) -> Result<()> {
+pub(super) fn cluster_names_resolve(bench: &Bench) -> Result<()> {
     let one = bench.desktop(1);
     let ip = one.field("service", "web", "/spec/clusterIP")?;
     let (a, b) = (one.field("pod", "web-a", "/status/podIP")?, one.field("pod", "web-b", "/status/podIP")?);
@@ -52,7 +52,7 @@ pub fn cluster_names_resolve(bench: &Bench) -> Result<()> {
     pod_shows(bench, "web-a", "busybox hostname -f", &[&format!("web-a.peers.{DOMAIN}")])
 }
 
-pub fn outside_names_resolve_through_a_loopback_stub(bench: &Bench) -> Result<()> {
+pub(super) fn outside_names_resolve_through_a_loopback_stub(bench: &Bench) -> Result<()> {
     let one = bench.desktop(1);
     let _stubs = one.start(STUBS)?;
     one.exec("printf 'nameserver 127.0.0.53\\nsearch lab.test\\n' > /run/resolv.conf")?.ok()?;
@@ -63,7 +63,7 @@ pub fn outside_names_resolve_through_a_loopback_stub(bench: &Bench) -> Result<()
     pod_shows(bench, "plain", &resolve("data"), &["192.0.2.7"])
 }
 
-pub fn outside_names_resolve_as_on_the_desktop(bench: &Bench) -> Result<()> {
+pub(super) fn outside_names_resolve_as_on_the_desktop(bench: &Bench) -> Result<()> {
     let one = bench.desktop(1);
     let _stubs = one.start(STUBS)?;
     let before = one.exec("cat /run/resolv.conf")?.ok()?;
@@ -82,7 +82,7 @@ pub fn outside_names_resolve_as_on_the_desktop(bench: &Bench) -> Result<()> {
     one.exec_with("cat > /run/resolv.conf", &before)?.ok().map(drop)
 }
 
-pub fn dns_policies_and_config(bench: &Bench) -> Result<()> {
+pub(super) fn dns_policies_and_config(bench: &Bench) -> Result<()> {
     let one = bench.desktop(1);
     let (own, added) = (one.address(), bench.desktop(2).address());
     one.exec(&format!("printf 'nameserver {own}\\nsearch lab.test\\n' > /run/resolv.conf"))?.ok()?;

@@ -10,7 +10,7 @@ fn policy(name: &str, spec: Value) -> Value {
     json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": name}, "spec": spec})
 }
 
-pub fn policies_isolate_pods(bench: &Bench) -> Result<()> {
+pub(super) fn policies_isolate_pods(bench: &Bench) -> Result<()> {
     let one = bench.desktop(1);
     let (a, b) = (one.field("pod", "web-a", "/status/podIP")?, one.field("pod", "web-b", "/status/podIP")?);
     let fetch = |host: &str| format!("{CURL} -m 1 {host} || echo exit $?");
@@ -43,7 +43,7 @@ pub fn policies_isolate_pods(bench: &Bench) -> Result<()> {
     pod_shows(bench, "client", &to_b, &["web-b"])
 }
 
-pub fn a_policy_with_many_blocks_and_ports_is_small(bench: &Bench) -> Result<()> {
+pub(super) fn a_policy_with_many_blocks_and_ports_is_small(bench: &Bench) -> Result<()> {
     let one = bench.desktop(1);
     let client = one.field("pod", "client", "/status/podIP")?;
     let blocks = (0..300).map(|index| format!("192.168.{}.{}/32", index / 100, 2 * (index % 100)));

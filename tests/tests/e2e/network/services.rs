@@ -16,7 +16,7 @@ fn answerers(output: &str) -> BTreeSet<&str> {
     output.lines().filter_map(|line| line.split(' ').next()).collect()
 }
 
-pub fn pods_and_nodes_reach_pods(bench: &Bench) -> Result<()> {
+pub(super) fn pods_and_nodes_reach_pods(bench: &Bench) -> Result<()> {
     let one = bench.desktop(1);
     let (from, to) =
         (one.field("pod", "client", "/status/podIP")?, one.field("pod", "web-a", "/status/podIP")?);
@@ -44,7 +44,7 @@ fn lan_server(bench: &Bench) -> Result<(std::net::Ipv4Addr, gaggle_lab::bench::R
     Ok((bench.layout().gateway(), gaggle_lab::bench::Running::start(command)?))
 }
 
-pub fn cluster_ips_balance_and_refuse(bench: &Bench) -> Result<()> {
+pub(super) fn cluster_ips_balance_and_refuse(bench: &Bench) -> Result<()> {
     let one = bench.desktop(1);
     let ip = one.field("service", "web", "/spec/clusterIP")?;
     pod_shows(bench, "client", &often("web"), &["web-a", "web-b"])?;
@@ -67,7 +67,7 @@ pub fn cluster_ips_balance_and_refuse(bench: &Bench) -> Result<()> {
     one.gone("endpointslices", "-l kubernetes.io/service-name=empty")
 }
 
-pub fn affinity_and_local_traffic(bench: &Bench) -> Result<()> {
+pub(super) fn affinity_and_local_traffic(bench: &Bench) -> Result<()> {
     let one = bench.desktop(1);
     one.deploy(&[service("sticky", "web", json!({"sessionAffinity": "ClientIP"}))])?;
     pod_shows(bench, "client", &format!("{CURL} sticky"), &["web-"])?;
@@ -83,7 +83,7 @@ pub fn affinity_and_local_traffic(bench: &Bench) -> Result<()> {
     one.kubectl("delete service sticky near")?.ok().map(drop)
 }
 
-pub fn services_without_a_selector(bench: &Bench) -> Result<()> {
+pub(super) fn services_without_a_selector(bench: &Bench) -> Result<()> {
     let (lan, _server) = lan_server(bench)?;
     let endpoints = json!({
         "apiVersion": "v1", "kind": "Endpoints", "metadata": {"name": "outside"},
@@ -95,7 +95,7 @@ pub fn services_without_a_selector(bench: &Bench) -> Result<()> {
     lan_shows(bench, &format!("{CURL} {}:30088", bench.desktop(2).address()), &["from the LAN"])
 }
 
-pub fn published_ports_and_nothing_else_reach_the_lan(bench: &Bench) -> Result<()> {
+pub(super) fn published_ports_and_nothing_else_reach_the_lan(bench: &Bench) -> Result<()> {
     let (one, two) = (bench.desktop(1), bench.desktop(2));
     let ports = |port, node_port| json!([{"port": port, "targetPort": 8080, "nodePort": node_port}]);
     let local = json!({"type": "NodePort", "externalTrafficPolicy": "Local", "ports": ports(80, 30081)});
@@ -125,7 +125,7 @@ pub fn published_ports_and_nothing_else_reach_the_lan(bench: &Bench) -> Result<(
     Ok(())
 }
 
-pub fn a_taken_port_stays_its_owners(bench: &Bench) -> Result<()> {
+pub(super) fn a_taken_port_stays_its_owners(bench: &Bench) -> Result<()> {
     let one = bench.desktop(1);
     let _owner =
         one.start(&format!("cd {}; echo owner > mine; exec busybox httpd -f -p 8001", one.dir().display()))?;
@@ -142,7 +142,7 @@ pub fn a_taken_port_stays_its_owners(bench: &Bench) -> Result<()> {
     lan_shows(bench, &fetch(1), &["owner"])
 }
 
-pub fn services_take_nothing_from_the_desktops(bench: &Bench) -> Result<()> {
+pub(super) fn services_take_nothing_from_the_desktops(bench: &Bench) -> Result<()> {
     let [one, two] = [1, 2].map(|index| bench.desktop(index));
     let _owner =
         two.start(&format!("cd {}; echo owner > mine; exec busybox httpd -f -p 8022", two.dir().display()))?;
@@ -179,7 +179,7 @@ pub fn services_take_nothing_from_the_desktops(bench: &Bench) -> Result<()> {
     checked.and(one.kubectl("delete service node lab low")?.ok().map(drop))
 }
 
-pub fn a_udp_socket_follows_its_endpoints(bench: &Bench) -> Result<()> {
+pub(super) fn a_udp_socket_follows_its_endpoints(bench: &Bench) -> Result<()> {
     const CLIENT: &str = "
 import socket, time
 udp = socket.socket(type=socket.SOCK_DGRAM); udp.settimeout(0.2); last = None

@@ -21,7 +21,7 @@ fn status_says(bench: &Bench, words: &str, is_wanted: bool) -> Result<()> {
     })
 }
 
-pub fn a_vpn_with_its_own_table_cuts_off_no_pod(bench: &Bench) -> Result<()> {
+pub(super) fn a_vpn_with_its_own_table_cuts_off_no_pod(bench: &Bench) -> Result<()> {
     let three = bench.desktop(3);
     let lan = bench.layout().cidr();
     let table = format!("ip route add default dev vpn0 table 52 && ip route add throw {lan} table 52");
@@ -48,7 +48,7 @@ pub fn a_vpn_with_its_own_table_cuts_off_no_pod(bench: &Bench) -> Result<()> {
     checked
 }
 
-pub fn a_vpn_route_moves_only_its_own_node(bench: &Bench) -> Result<()> {
+pub(super) fn a_vpn_route_moves_only_its_own_node(bench: &Bench) -> Result<()> {
     let [one, three] = [1, 3].map(|index| bench.desktop(index));
     let places = || {
         let of = |pod| one.field("pod", pod, "/status/containerStatuses/0/containerID");

@@ -10,7 +10,7 @@ use gaggle_lab::testing::kube::SOON;
 use std::path::{Path, PathBuf};
 
 /// Release 0.4.0.
-pub const RELEASE: &str = "5dd21d6e";
+pub(super) const RELEASE: &str = "5dd21d6e";
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/released/latest.sh");
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures");
 
@@ -25,7 +25,7 @@ fn run(bench: &Bench, binary: &Path, function: &str) -> Result<()> {
 }
 
 /// Stores all that [`check`] reads. A pod on d2 holds a lock.
-pub fn store(bench: &Bench, released: &Path) -> Result<()> {
+pub(super) fn store(bench: &Bench, released: &Path) -> Result<()> {
     run(bench, released, "store")?;
     let node = bench.desktop(2);
     let lock = node.mount_volume("holder", "data")?.join("lock");
@@ -35,7 +35,7 @@ pub fn store(bench: &Bench, released: &Path) -> Result<()> {
         .map(drop)
 }
 
-pub fn the_lock_holds_until_its_pod_is_deleted(bench: &Bench) -> Result<()> {
+pub(super) fn the_lock_holds_until_its_pod_is_deleted(bench: &Bench) -> Result<()> {
     let node = bench.desktop(1);
     let lock = node.mount_volume("rival", "data")?.join("lock");
     let cluster =
@@ -46,7 +46,7 @@ pub fn the_lock_holds_until_its_pod_is_deleted(bench: &Bench) -> Result<()> {
     Ok(())
 }
 
-pub fn check(bench: &Bench) -> Result<()> {
+pub(super) fn check(bench: &Bench) -> Result<()> {
     run(bench, &bench.layout().binary, "check")
 }
 

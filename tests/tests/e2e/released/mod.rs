@@ -10,7 +10,7 @@
 
 mod latest;
 mod previous;
-pub mod running;
+pub(crate) mod running;
 mod surface;
 
 use anyhow::{Result, ensure};

@@ -58,13 +58,13 @@ fn logged(bench: &Bench, text: &str) -> Result<()> {
     })
 }
 
-pub fn start_work(bench: &Bench, released: &Path) -> Result<()> {
+pub(super) fn start_work(bench: &Bench, released: &Path) -> Result<()> {
     script(bench, released, START)?;
     bench.desktop(1).apply(WORKFLOW)?;
     logged(bench, "waiting")
 }
 
-pub fn finish_work(bench: &Bench) -> Result<()> {
+pub(super) fn finish_work(bench: &Bench) -> Result<()> {
     script(bench, &bench.layout().binary, CHECK)?;
     bench.each(Desktop::unblock_jobs)?;
     bench.desktop(1).gaggle("workflow wait half-done")?.ok()?;

@@ -16,7 +16,7 @@ const BINARY_VARIABLE: &str = "GAGGLE_RELEASED_BINARY";
 const BUILT_WITHIN: Duration = Duration::from_secs(3000);
 
 /// The program that [`BINARY_VARIABLE`] names, or a build from the Git history, which is kept in the target directory.
-pub fn released_binary() -> Result<PathBuf> {
+pub(crate) fn released_binary() -> Result<PathBuf> {
     const BUILD: &str = r#"
         mkdir -p "$1/source"; git archive "$0" | tar -x -C "$1/source"; cd "$1"
         CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 \
@@ -37,7 +37,7 @@ pub fn released_binary() -> Result<PathBuf> {
 }
 
 /// Restarts the daemon with this build, as `systemctl restart` does.
-pub fn upgrade(node: &Desktop) -> Result<()> {
+pub(crate) fn upgrade(node: &Desktop) -> Result<()> {
     node.daemon().signal(Signal::SIGUSR1)?;
     node.daemon().wait_end(SOON)?;
     node.restart_daemon()

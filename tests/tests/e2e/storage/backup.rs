@@ -27,7 +27,7 @@ fn run(node: &Desktop, bench: &Bench, script: &str) -> Result<Outcome> {
 }
 
 /// Backs the cluster up, erases the disks of all nodes that are on, and restores it on the first.
-pub fn a_volume_outlives_all_disks(bench: &Bench, volume: &str) -> Result<()> {
+pub(crate) fn a_volume_outlives_all_disks(bench: &Bench, volume: &str) -> Result<()> {
     let node = bench.desktop(1);
     let run = |script: &str| run(node, bench, script);
     run(OBJECTS)?.ok()?;

@@ -1,6 +1,6 @@
 //! Shared volumes and stored logs, on nodes with private disks.
 
-pub mod backup;
+pub(crate) mod backup;
 mod faults;
 mod model;
 mod mounts;
@@ -16,7 +16,7 @@ use gaggle_lab::testing::kube::SOON;
 use std::fs;
 use std::path::PathBuf;
 
-pub fn volumes_serve_pods_and_the_command_line(bench: &Bench) -> Result<()> {
+pub(crate) fn volumes_serve_pods_and_the_command_line(bench: &Bench) -> Result<()> {
     disks_are_private(bench)?;
     bench.desktop(1).gaggle("volume create data")?.ok()?;
     transfer::a_tree_goes_in_and_comes_out(bench)?;
@@ -44,7 +44,7 @@ fn at_home(node: &Desktop, script: &str) -> Result<Outcome> {
 }
 
 /// Whether ROOT files bypass the page cache, which needs Linux 6.6.
-pub fn has_direct_reads(node: &Desktop) -> Result<bool> {
+pub(crate) fn has_direct_reads(node: &Desktop) -> Result<bool> {
     let release = node.exec("uname -r")?.ok()?;
     let version: Vec<u32> = release.split(['.', '-']).take(2).map(str::parse).collect::<Result<_, _>>()?;
     Ok(version >= vec![6, 6])

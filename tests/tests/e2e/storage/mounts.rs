@@ -29,7 +29,7 @@ fn run_with_tools(node: &Desktop, name: &str, script: &str) -> Result<String> {
 }
 
 /// One node writes and another checks, so that no cache can hide a fault.
-pub fn ordinary_programs_work(bench: &Bench) -> Result<()> {
+pub(super) fn ordinary_programs_work(bench: &Bench) -> Result<()> {
     let fio = format!("{FIO} {FIO_JOBS} > /dev/null");
     let tar_and_git = "
         mkdir -p src/a; seq 50000 > src/a/long; echo short > src/b; ln -s a/long src/c; ln src/b src/a/h; chmod -R g+w src
@@ -75,7 +75,7 @@ print(os.stat(".").st_mtime_ns)
 "#;
 
 /// A pod's `close` may return before its node's replica shows the file.
-pub fn a_series_of_small_files_is_seen_at_once(bench: &Bench) -> Result<()> {
+pub(super) fn a_series_of_small_files_is_seen_at_once(bench: &Bench) -> Result<()> {
     let (leader, others) = bench.leader_and_others(&bench.assembled(&[1, 2, 3])?)?;
     let written = others[0].mount_volume("series-writer", "data")?;
     let read = leader.mount_volume("series-reader", "data")?;
@@ -88,7 +88,7 @@ pub fn a_series_of_small_files_is_seen_at_once(bench: &Bench) -> Result<()> {
 }
 
 /// The lines are long and many enough for their extents to be joined.
-pub fn parallel_appends_lose_no_line(bench: &Bench) -> Result<()> {
+pub(super) fn parallel_appends_lose_no_line(bench: &Bench) -> Result<()> {
     let script = "touch ready-$HOSTNAME; until [ $(ls ready-* | wc -l) = 3 ]; do sleep 0.1; done
                   for i in $(seq 40); do printf '%s %0300d\n' $HOSTNAME $i >> lines; done";
     bench.each(|node| node.start_on_volume(&node.name(), "data", script))?;
@@ -104,7 +104,7 @@ pub fn parallel_appends_lose_no_line(bench: &Bench) -> Result<()> {
 }
 
 /// The pod neither syncs nor waits before it ends.
-pub fn durability_at_the_end_loses_no_file(bench: &Bench) -> Result<()> {
+pub(super) fn durability_at_the_end_loses_no_file(bench: &Bench) -> Result<()> {
     let [writer, reader] = [2, 3].map(|index| bench.desktop(index));
     contains(writer.gaggle("volume create quick --durability never")?.refused()?, "\"close\" or \"fsync\"")?;
     writer.gaggle("volume create quick --durability fsync")?.ok()?;
@@ -138,7 +138,7 @@ fn full_a_python_environment_is_made_on_one_node_and_used_on_another() {
     });
 }
 
-pub fn a_full_volume_stops_the_writer(bench: &Bench) -> Result<()> {
+pub(super) fn a_full_volume_stops_the_writer(bench: &Bench) -> Result<()> {
     let node = bench.desktop(1);
     node.gaggle("volume create small --size 1Mi")?.ok()?;
     contains(at_home(node, "gaggle volume put in/big small:")?.refused()?, "holds at most 1Mi")?;

@@ -237,7 +237,7 @@ impl Mounts<'_> {
     }
 }
 
-pub fn pods_share_files(bench: &Bench) -> Result<()> {
+pub(super) fn pods_share_files(bench: &Bench) -> Result<()> {
     let mounts = Mounts { bench, paths: Default::default() };
     bench.each(|node| {
         let path = node.mount_volume(&format!("share-{}", node.index()), "data")?;

@@ -10,7 +10,7 @@ const MAKE_TREE: &str = r#"
     echo a > 'in/sub/a b%41&?#+ü:.txt'; echo b > "in/$(printf 'latin\351\nline')"; echo true > in/run; chmod +x in/run"#;
 const DESCRIBE: &str = "{ find in -printf '%p %y %l\n'; find in -type f -executable; find in -type f -exec md5sum {} +; } | LC_ALL=C sort | od -c";
 
-pub fn a_tree_goes_in_and_comes_out(bench: &Bench) -> Result<()> {
+pub(super) fn a_tree_goes_in_and_comes_out(bench: &Bench) -> Result<()> {
     let (from, to) = (bench.desktop(1), bench.desktop(3));
     at_home(from, MAKE_TREE)?.ok()?;
     for (change, summary) in [
@@ -44,7 +44,7 @@ pub fn a_tree_goes_in_and_comes_out(bench: &Bench) -> Result<()> {
     Ok(())
 }
 
-pub fn no_path_leads_outside(bench: &Bench) -> Result<()> {
+pub(super) fn no_path_leads_outside(bench: &Bench) -> Result<()> {
     let node = bench.desktop(2);
     let prepare = "mkdir -p tree/dir outside out; echo new > tree/dir/f; echo new > tree/g; echo old > outside/g
                    ln -s ~/outside tree/link; gaggle volume put tree data; ln -s ../outside out/dir; ln -s ../outside/g out/g";
@@ -57,7 +57,7 @@ pub fn no_path_leads_outside(bench: &Bench) -> Result<()> {
     Ok(())
 }
 
-pub fn access_follows_rbac(bench: &Bench) -> Result<()> {
+pub(super) fn access_follows_rbac(bench: &Bench) -> Result<()> {
     let (node, server) = (bench.desktop(2), bench.desktop(1).address());
     for role in ["view", "edit"] {
         at_home(node, &format!("gaggle kubeconfig --user {role}er --server {server} > {role}"))?.ok()?;

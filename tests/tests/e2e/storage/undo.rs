@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use gaggle_lab::bench::Bench;
 use gaggle_lab::testing::kube::SOON;
 
-pub fn snapshots_and_deleted_volumes_are_restored(bench: &Bench) -> Result<()> {
+pub(super) fn snapshots_and_deleted_volumes_are_restored(bench: &Bench) -> Result<()> {
     let node = bench.desktop(1);
     let run = |script: &str| {
         at_home(node, &format!("mkdir -p undo; cd undo; v() {{ gaggle volume \"$@\"; }}\n{script}"))

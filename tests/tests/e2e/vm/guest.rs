@@ -11,12 +11,12 @@ use std::process::Command;
 use std::time::Duration;
 
 /// For any one step on the emulated CPU.
-pub const SLOW: Duration = Duration::from_secs(400);
+pub(super) const SLOW: Duration = Duration::from_secs(400);
 const SSH: &str = "ssh -F /dev/null -i key -o BatchMode=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null \
                    -o LogLevel=error -o ConnectTimeout=30 -o ServerAliveInterval=20 -o ControlPath=ssh";
 
 /// Returns the node's `.deb`, which it writes into `dist`.
-pub fn build_image_and_package(dist: &Path) -> Result<PathBuf> {
+pub(super) fn build_image_and_package(dist: &Path) -> Result<PathBuf> {
     let mut build = Command::new(root().join("scripts/vm"));
     build.arg("--build");
     finish(build, super::ENDS_WITHIN)?;
@@ -28,7 +28,7 @@ pub fn build_image_and_package(dist: &Path) -> Result<PathBuf> {
         .context("no package")
 }
 
-pub struct Guest<'a> {
+pub(super) struct Guest<'a> {
     bench: &'a Bench,
     dir: PathBuf,
     pub address: Ipv4Addr,
@@ -38,7 +38,7 @@ pub struct Guest<'a> {
 }
 
 impl<'a> Guest<'a> {
-    pub fn boot(bench: &'a Bench) -> Result<Self> {
+    pub(super) fn boot(bench: &'a Bench) -> Result<Self> {
         let dir = bench.desktop(1).dir().with_file_name("vm");
         let address = bench.layout().address(9);
         std::fs::create_dir(&dir)?;
@@ -61,7 +61,7 @@ impl<'a> Guest<'a> {
     }
 
     /// Waits until the guest has booted.
-    pub fn connect(&mut self) -> Result<()> {
+    pub(super) fn connect(&mut self) -> Result<()> {
         self.connection = None;
         _ = std::fs::remove_file(self.dir.join("ssh"));
         poll(SLOW, "the guest to boot", || self.run("systemctl is-active docker").map(Some))
@@ -72,35 +72,35 @@ impl<'a> Guest<'a> {
         Ok(())
     }
 
-    pub fn exec(&self, script: &str) -> Result<Outcome> {
+    pub(super) fn exec(&self, script: &str) -> Result<Outcome> {
         let running = self.ssh("-n", &format!("set -e; {script}"))?;
         running.wait(SLOW)?.with_context(|| format!("no end of: {script}"))
     }
 
     /// Runs a script as root, and returns its output if it succeeds.
-    pub fn run(&self, script: &str) -> Result<String> {
+    pub(super) fn run(&self, script: &str) -> Result<String> {
         self.exec(script)?.ok()
     }
 
     /// Runs a script in a login shell of `user`.
-    pub fn run_as(&self, user: &str, script: &str, within: Duration) -> Result<String> {
+    pub(super) fn run_as(&self, user: &str, script: &str, within: Duration) -> Result<String> {
         let quoted = script.replace('\'', r"'\''");
         let running = self.ssh("-n", &format!("su --login {user} --command 'set -e; {quoted}'"))?;
         running.wait(within)?.with_context(|| format!("no end of: {script}"))?.ok()
     }
 
-    pub fn install(&self, package: &Path) -> Result<()> {
+    pub(super) fn install(&self, package: &Path) -> Result<()> {
         self.upload(package, "gaggle.deb")?;
         self.run("sudo apt install --yes --no-install-recommends ./gaggle.deb").map(drop)
     }
 
-    pub fn upload(&self, file: &Path, to: &str) -> Result<()> {
+    pub(super) fn upload(&self, file: &Path, to: &str) -> Result<()> {
         let running = self.ssh(&format!("< '{}'", file.display()), &format!("cat > {to}"))?;
         running.wait(SLOW)?.context("the upload did not end")?.ok().map(drop)
     }
 
     /// Sends a command to qemu, and returns the run state after it, such as `running`.
-    pub fn monitor(&self, command: &str) -> Result<String> {
+    pub(super) fn monitor(&self, command: &str) -> Result<String> {
         let mut socket = UnixStream::connect(self.dir.join("monitor"))?;
         socket.set_read_timeout(Some(SLOW))?;
         socket.write_all(format!("{command}\ninfo status\n").as_bytes())?;
@@ -110,12 +110,12 @@ impl<'a> Guest<'a> {
             .context("qemu has ended")
     }
 
-    pub fn console(&self) -> String {
+    pub(super) fn console(&self) -> String {
         String::from_utf8_lossy(&std::fs::read(self.dir.join("console")).unwrap_or_default()).into_owned()
     }
 
     /// Runs `systemctl reboot` or `systemctl poweroff`, and waits for the kernel's last words.
-    pub fn shut_down(&self, verb: &str, last_words: &str) -> Result<()> {
+    pub(super) fn shut_down(&self, verb: &str, last_words: &str) -> Result<()> {
         let before = self.console().len();
         // The connection may end before the answer.
         self.exec(&format!("systemctl {verb}"))?;
@@ -127,7 +127,7 @@ impl<'a> Guest<'a> {
     }
 
     /// For a failed test.
-    pub fn report(&self) -> String {
+    pub(super) fn report(&self) -> String {
         let journal = self.run("journalctl --no-pager -n 80 -u gaggle -u systemd-suspend -u systemd-logind");
         let console = self.console();
         let last: Vec<_> = console.lines().rev().take(40).collect();

@@ -33,14 +33,14 @@ exec curl -sS --fail-with-body --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 --
 "#;
 
 /// The servers run until this is dropped.
-pub struct Cloud {
+pub(super) struct Cloud {
     dir: PathBuf,
     servers: Vec<Running>,
 }
 
 impl Cloud {
     /// Starts the servers with their files in `dir`, and creates the buckets. Anybody may read the bucket `public`.
-    pub fn start(bench: &Bench, dir: &Path, buckets: &[&str]) -> Result<Self> {
+    pub(super) fn start(bench: &Bench, dir: &Path, buckets: &[&str]) -> Result<Self> {
         let mut setup = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/setup"));
         setup.arg("--s3-server");
         let weed =
@@ -98,13 +98,13 @@ impl Cloud {
     }
 
     /// Options for a daemon that trusts only the certificates in `file`: `gcs.crt` or `all.crt`.
-    pub fn trusting(&self, file: &str) -> Up {
+    pub(super) fn trusting(&self, file: &str) -> Up {
         let environment = vec![("SSL_CERT_FILE".into(), self.dir.join(file).display().to_string())];
         Up { environment, ..Up::default() }
     }
 
     /// What the GCS mock has logged.
-    pub fn gcs_log(&self) -> String {
+    pub(super) fn gcs_log(&self) -> String {
         self.servers[1].stderr()
     }
 }

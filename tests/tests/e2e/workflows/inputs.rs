@@ -39,7 +39,7 @@ const COPY_GIT: &str = r#"
     cp -L --parents $programs $(ldd $programs | grep -o '/[^ ]*\.so[^ ]*' | sort -u) $core/git-submodule $core/git-sh-* .
     ln -s /usr/bin/git ".$core/git"; ln -s git ".$core/git-upload-pack""#;
 
-pub fn inputs_arrive(bench: &Bench, dir: &Path) -> Result<()> {
+pub(super) fn inputs_arrive(bench: &Bench, dir: &Path) -> Result<()> {
     let over = bench.layout().dir.join("git");
     std::fs::create_dir(&over)?;
     let copied = Command::new("sh").args(["-ec", COPY_GIT]).current_dir(&over).output()?;

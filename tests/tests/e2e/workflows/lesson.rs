@@ -135,7 +135,7 @@ fn full_the_lessons_workflows_run() {
 }
 
 /// `adapt` is a shell line that edits the lessons' files first.
-pub fn run_without_buckets(bench: &Bench, adapt: &'static str) -> Result<()> {
+pub(crate) fn run_without_buckets(bench: &Bench, adapt: &'static str) -> Result<()> {
     let (dir, node, mut failures) = (files(bench)?, bench.desktop(1), Vec::new());
     let workflows = lay_out(bench, &dir, false)?;
     play(node, &dir, &[line(adapt, &[])])?;

@@ -6,7 +6,7 @@ mod corpus;
 mod docker_restart;
 mod inputs;
 mod kills;
-pub mod lesson;
+pub(crate) mod lesson;
 mod options;
 mod stand_ins;
 mod unusual;

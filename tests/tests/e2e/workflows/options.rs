@@ -5,7 +5,7 @@ use gaggle_lab::bench::Bench;
 use gaggle_tests::script::{Line, line, refused, without};
 
 /// Starts a workflow that takes as long as a container's back-off. [`END`] waits for it.
-pub const START: &[Line] = &[
+pub(super) const START: &[Line] = &[
     line(
         "kubectl create namespace options && ./argo submit -n options options.yaml -p code=0 2>&1",
         &["Warning: spec.executor: has no effect"],
@@ -13,7 +13,7 @@ pub const START: &[Line] = &[
     line("kubectl get -n options pdb options -o yaml", &["minAvailable: 9", "workflow: options"]),
 ];
 
-pub const END: &[Line] = &[
+pub(super) const END: &[Line] = &[
     line(
         "./argo wait -n options options && ./argo get -n options options",
         &["✔ flaky", "(exit code 3); no more retries left"],
@@ -27,7 +27,7 @@ pub const END: &[Line] = &[
 ];
 
 /// After [`END`]. These images have no tag, and the workflows make no other such image.
-pub fn images_of_retries_are_removed(bench: &Bench) -> Result<()> {
+pub(super) fn images_of_retries_are_removed(bench: &Bench) -> Result<()> {
     bench.desktops().iter().try_for_each(|node| {
         bench.wait_until(super::PATIENCE, "no image of a retry is left", || {
             let images = node.docker("images --all --quiet --filter dangling=true")?.ok()?;

@@ -52,7 +52,7 @@ const PROGRAMS: &[(&str, &str)] = &[
 const COMPUTED: [&str; 4] = ["debian:9.1", "debian:8.9", "alpine:3.6", "ubuntu:17.10"];
 
 /// Loads the stand-in on every node, under each image name in `manifests`.
-pub fn load(bench: &Bench, manifests: &str) -> Result<()> {
+pub(super) fn load(bench: &Bench, manifests: &str) -> Result<()> {
     let over = bench.layout().dir.join("over");
     gaggle_tests::corpus::stand_ins::lay(&over)?;
     for (name, program) in PROGRAMS {

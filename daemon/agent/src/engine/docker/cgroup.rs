@@ -30,7 +30,7 @@ pub(super) fn machine_tasks() -> Option<u64> {
 
 impl Parent {
     /// Creates the cgroup, or brings it up to date.
-    pub async fn create(cluster: &str, limits: Limits, is_systemd: bool) -> io::Result<Self> {
+    pub(super) async fn create(cluster: &str, limits: Limits, is_systemd: bool) -> io::Result<Self> {
         let cgroup = PodCgroup::of(cluster);
         let parent = Self { name: if is_systemd { cgroup.slice() } else { cgroup.path() }, limits };
         match is_systemd {
@@ -41,12 +41,12 @@ impl Parent {
     }
 
     /// cgroup v1 refuses a quota above the parent's.
-    pub fn clamp_quota(&self, quota_us: i64) -> i64 {
+    pub(super) fn clamp_quota(&self, quota_us: i64) -> i64 {
         self.quota_us().map_or(quota_us, |cap| quota_us.min(cap.try_into().unwrap_or(i64::MAX)))
     }
 
     /// The working set of all pods, and its cap.
-    pub fn capped_memory(&self) -> Option<(u64, u64)> {
+    pub(super) fn capped_memory(&self) -> Option<(u64, u64)> {
         let cap = self.limits.memory_bytes?;
         Some((working_set(Path::new(ROOT), self.dir())?, cap))
     }

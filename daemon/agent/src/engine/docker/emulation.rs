@@ -17,7 +17,7 @@ const MACHINES: [(&str, &str); 7] = [
 ];
 const MACHINE_AT: std::ops::Range<usize> = 36..40;
 
-pub fn architectures() -> BTreeSet<String> {
+pub(crate) fn architectures() -> BTreeSet<String> {
     // Without the directory there are no handlers, and one of its files is write-only.
     let files = fs::read_dir(HANDLERS).into_iter().flatten().flatten();
     let handlers = files.filter_map(|file| fs::read_to_string(file.path()).ok());

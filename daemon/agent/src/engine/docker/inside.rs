@@ -25,17 +25,17 @@ async fn main_process(docker: &Docker, id: &str) -> io::Result<Pid> {
     own(docker, &found.id.unwrap_or_default(), found.state.and_then(|state| state.pid).unwrap_or_default())
 }
 
-pub async fn network_namespace(docker: &Docker, id: &str) -> io::Result<File> {
+pub(crate) async fn network_namespace(docker: &Docker, id: &str) -> io::Result<File> {
     File::open(format!("/proc/{}/ns/net", main_process(docker, id).await?))
 }
 
 /// The resource limits of a running container, as `/proc` lists them.
-pub async fn limits(docker: &Docker, id: &str) -> io::Result<String> {
+pub(super) async fn limits(docker: &Docker, id: &str) -> io::Result<String> {
     std::fs::read_to_string(format!("/proc/{}/limits", main_process(docker, id).await?))
 }
 
 /// Connects to a port on the container's loopback.
-pub async fn connect(docker: &Docker, id: &str, port: u16) -> io::Result<TcpStream> {
+pub(super) async fn connect(docker: &Docker, id: &str, port: u16) -> io::Result<TcpStream> {
     let network = network_namespace(docker, id).await?;
     let (to, connected) = oneshot::channel();
     // A dedicated thread that exits in that namespace: shared threads must stay in ours.
@@ -57,13 +57,13 @@ fn join_and_connect(network: &File, port: u16) -> io::Result<std::net::TcpStream
 }
 
 /// Sends SIGHUP to a process in the container.
-pub fn hang_up(docker: &Docker, id: &str, pid: i64) -> io::Result<()> {
+pub(crate) fn hang_up(docker: &Docker, id: &str, pid: i64) -> io::Result<()> {
     let pid = own(docker, id, pid)?;
     Ok(kill(pid, Signal::SIGHUP)?)
 }
 
 /// The size of the file system that holds `root`, the directory of the engine's images and containers.
-pub fn storage_bytes(docker: &Docker, root: &str) -> io::Result<u64> {
+pub(super) fn storage_bytes(docker: &Docker, root: &str) -> io::Result<u64> {
     on_this_desktop(docker)?;
     let found = statvfs(root)?;
     Ok(found.blocks().saturating_mul(found.fragment_size()))

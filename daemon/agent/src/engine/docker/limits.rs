@@ -24,7 +24,7 @@ fn pods_share(amount: u64) -> u64 {
 }
 
 impl Limits {
-    pub fn new(caps: &Caps, processes: Processes, machine: Machine) -> Self {
+    pub(super) fn new(caps: &Caps, processes: Processes, machine: Machine) -> Self {
         // Whole MiB, so that the kernel and the Node's quantities need not round.
         let default_memory = machine.memory_bytes.map(|bytes| pods_share(bytes) >> 20 << 20);
         Self {
@@ -34,12 +34,12 @@ impl Limits {
         }
     }
 
-    pub fn container_tasks(&self) -> Option<i64> {
+    pub(crate) fn container_tasks(&self) -> Option<i64> {
         (self.tasks? / 4).try_into().ok()
     }
 
     /// Caps one container's memory, without swap. Docker does that for a daemon that cannot write to cgroups.
-    pub fn cap_memory_of(&self, container: &mut HostConfig) {
+    pub(crate) fn cap_memory_of(&self, container: &mut HostConfig) {
         let Some(cap) = self.memory_bytes.and_then(|bytes| i64::try_from(bytes).ok()) else { return };
         container.memory = Some(container.memory.filter(|own| *own > 0).map_or(cap, |own| own.min(cap)));
         container.memory_swap = container.memory;

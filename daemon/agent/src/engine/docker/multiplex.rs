@@ -6,7 +6,7 @@ const HEAD_BYTES: usize = 8;
 
 /// Splits the streams, however the input is chunked. Buffers only an incomplete header.
 #[derive(Debug, Default)]
-pub struct Demultiplexer {
+pub(crate) struct Demultiplexer {
     head: [u8; HEAD_BYTES],
     have: usize,
     /// The remaining bytes of the current frame.
@@ -15,7 +15,7 @@ pub struct Demultiplexer {
 
 impl Demultiplexer {
     /// The output contained in `bytes`, in order.
-    pub fn take(&mut self, mut bytes: &[u8]) -> Vec<Output> {
+    pub(super) fn take(&mut self, mut bytes: &[u8]) -> Vec<Output> {
         let mut found = Vec::new();
         while !bytes.is_empty() {
             if self.left == 0 {

@@ -34,7 +34,7 @@ enum Peer {
 }
 
 /// Runs a command in a container.
-pub async fn run(
+pub(super) async fn run(
     docker: &Docker,
     id: &str,
     command: &[String],
@@ -57,7 +57,7 @@ pub async fn run(
 }
 
 /// Attaches to a container's main process.
-pub async fn attach(docker: &Docker, id: &str, how: Attachment) -> Result<Process, EngineError> {
+pub(super) async fn attach(docker: &Docker, id: &str, how: Attachment) -> Result<Process, EngineError> {
     let Attachment { stdio: asked, end, replays } = how;
     let Stdio { stdin, stdout, stderr, tty } = asked;
     // A terminal's output is all on the one stream.

@@ -25,7 +25,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// The scheduler's period that CPU quotas are given for.
 const CPU_PERIOD_US: i64 = 100_000;
 
-pub fn error(host: &str, error: Error) -> EngineError {
+pub(super) fn error(host: &str, error: Error) -> EngineError {
     match error {
         Error::DockerResponseServerError { status_code: 404, message } => EngineError::NotFound(message),
         Error::DockerResponseServerError { status_code: 409, message } => EngineError::Conflict(message),
@@ -40,7 +40,7 @@ pub fn error(host: &str, error: Error) -> EngineError {
     }
 }
 
-pub fn facts(info: SystemInfo) -> Facts {
+pub(super) fn facts(info: SystemInfo) -> Facts {
     Facts {
         version: info.server_version.unwrap_or_default(),
         cpus: info.ncpu.and_then(|cpus| u32::try_from(cpus).ok()).unwrap_or_default(),
@@ -55,7 +55,7 @@ pub fn facts(info: SystemInfo) -> Facts {
 }
 
 /// The address by which a network's containers reach this node.
-pub fn gateway(network: NetworkInspect) -> Option<IpAddr> {
+pub(super) fn gateway(network: NetworkInspect) -> Option<IpAddr> {
     let addresses = network.ipam?.config?.into_iter().filter_map(|config| {
         let said = config.gateway.and_then(|gateway| gateway.parse::<IpAddr>().ok());
         said.or_else(|| first_of(&config.subnet?))
@@ -78,11 +78,11 @@ fn time(text: Option<&str>) -> Option<Timestamp> {
 }
 
 /// Seconds and nanoseconds since 1970 as the events request takes them.
-pub fn unix_nanos(time: Timestamp) -> String {
+pub(crate) fn unix_nanos(time: Timestamp) -> String {
     format!("{}.{:09}", time.as_second(), time.subsec_nanosecond())
 }
 
-pub fn found(inspected: ContainerInspectResponse) -> Result<Found, EngineError> {
+pub(super) fn found(inspected: ContainerInspectResponse) -> Result<Found, EngineError> {
     let id = inspected
         .id
         .ok_or_else(|| EngineError::Refused("Docker described a container without an id".into()))?;
@@ -102,7 +102,7 @@ pub fn found(inspected: ContainerInspectResponse) -> Result<Found, EngineError> 
     })
 }
 
-pub fn running(summary: ContainerSummary) -> Option<Running> {
+pub(super) fn running(summary: ContainerSummary) -> Option<Running> {
     Some(Running { id: summary.id?, labels: summary.labels.unwrap_or_default().into_iter().collect() })
 }
 
@@ -138,7 +138,7 @@ fn run_state(state: ContainerState) -> RunState {
 const OWN_ATTRIBUTES: [&str; 3] = ["image", "name", "exitCode"];
 
 /// `None` for a container that is not running, for which Docker has no counters.
-pub fn counters(stats: ContainerStatsResponse) -> Option<Counters> {
+pub(super) fn counters(stats: ContainerStatsResponse) -> Option<Counters> {
     let memory = stats.memory_stats?;
     let pages = memory.stats.unwrap_or_default();
     // The cgroup v2 name, then the v1 name.
@@ -151,13 +151,13 @@ pub fn counters(stats: ContainerStatsResponse) -> Option<Counters> {
 
 /// Translates one stream of events.
 #[derive(Default)]
-pub struct Events {
+pub(super) struct Events {
     /// Containers that Docker has sent SIGTERM or SIGKILL, until they are removed or started again.
     signalled: HashSet<String>,
 }
 
 impl Events {
-    pub fn translate(&mut self, message: EventMessage) -> Option<EngineEvent> {
+    pub(crate) fn translate(&mut self, message: EventMessage) -> Option<EngineEvent> {
         if message.action.as_deref() == Some("kill") {
             let actor = message.actor?;
             let is_to_end = matches!(actor.attributes?.get("signal")?.as_str(), "9" | "15");
@@ -196,17 +196,17 @@ fn event(event: EventMessage) -> Option<EngineEvent> {
     }
 }
 
-pub fn has_containerd_store(info: &SystemInfo) -> bool {
+pub(crate) fn has_containerd_store(info: &SystemInfo) -> bool {
     info.driver_status.iter().flatten().flatten().any(|text| text.starts_with("io.containerd.snapshotter"))
 }
 
-pub fn image(image: ImageSummary) -> Image {
+pub(super) fn image(image: ImageSummary) -> Image {
     let named = |names: Vec<String>| names.into_iter().filter(|name| !name.contains("<none>")).collect();
     let bytes = u64::try_from(image.size).unwrap_or_default();
     Image { id: image.id, names: named(image.repo_tags), digests: named(image.repo_digests), bytes }
 }
 
-pub fn image_details(image: ImageInspect) -> ImageDetails {
+pub(crate) fn image_details(image: ImageInspect) -> ImageDetails {
     let layers = image.root_fs.and_then(|root| root.layers).unwrap_or_default();
     let platform = [&image.os, &image.architecture].map(|part| part.as_deref().unwrap_or_default());
     let content = (!layers.is_empty()).then(|| content(platform, &layers, image.config.unwrap_or_default()));
@@ -235,7 +235,7 @@ fn content(platform: [&str; 2], layers: &[String], config: ImageConfig) -> Strin
 
 /// Puts the negotiated API version before the path. bollard loses it, and the engine would then answer in
 /// its newest format.
-pub fn versioned(mut request: BollardRequest, version: ClientVersion) -> BollardRequest {
+pub(crate) fn versioned(mut request: BollardRequest, version: ClientVersion) -> BollardRequest {
     let mut parts = request.uri().clone().into_parts();
     let ClientVersion { major_version, minor_version } = version;
     parts.path_and_query =
@@ -247,11 +247,11 @@ pub fn versioned(mut request: BollardRequest, version: ClientVersion) -> Bollard
 }
 
 /// The header for registry credentials.
-pub const REGISTRY_AUTH: HeaderName = HeaderName::from_static("x-registry-auth");
+pub(crate) const REGISTRY_AUTH: HeaderName = HeaderName::from_static("x-registry-auth");
 
 /// Encodes credentials for Docker. bollard uses another base64 alphabet, so Docker ignores them if a password has `?`, `>` or `~`
 /// at certain offsets.
-pub fn registry_auth(credentials: &Credentials) -> Option<HeaderValue> {
+pub(crate) fn registry_auth(credentials: &Credentials) -> Option<HeaderValue> {
     let Credentials { username, password } = credentials;
     let text = URL_SAFE.encode(json!({"username": username, "password": password}).to_string());
     let mut value = HeaderValue::try_from(text).ok()?;
@@ -259,7 +259,7 @@ pub fn registry_auth(credentials: &Credentials) -> Option<HeaderValue> {
     Some(value)
 }
 
-pub fn progress(info: CreateImageInfo) -> PullProgress {
+pub(super) fn progress(info: CreateImageInfo) -> PullProgress {
     let bytes = |bytes: Option<i64>| bytes.and_then(|bytes| u64::try_from(bytes).ok());
     let detail = info.progress_detail.unwrap_or_default();
     PullProgress {
@@ -271,13 +271,13 @@ pub fn progress(info: CreateImageInfo) -> PullProgress {
 }
 
 /// The name in a line of Docker's answer to a load.
-pub fn loaded_name(line: &str) -> Option<String> {
+pub(crate) fn loaded_name(line: &str) -> Option<String> {
     let line = line.trim();
     let name = line.strip_prefix("Loaded image: ").or_else(|| line.strip_prefix("Loaded image ID: "))?;
     Some(name.to_owned())
 }
 
-pub fn create_body(spec: &ContainerSpec) -> ContainerCreateBody {
+pub(crate) fn create_body(spec: &ContainerSpec) -> ContainerCreateBody {
     let some = |list: &[String]| (!list.is_empty()).then(|| list.to_vec());
     ContainerCreateBody {
         hostname: spec.hostname.clone(),

@@ -78,7 +78,7 @@ pub(in crate::images) struct StoredImage {
 
 impl StoredImage {
     /// `None` with the classic store, or if containerd's files cannot be read. Docker must then save the image.
-    pub async fn find(engine: &dyn Engine, image: &ImageDetails) -> Option<Self> {
+    pub(crate) async fn find(engine: &dyn Engine, image: &ImageDetails) -> Option<Self> {
         let root = engine.containerd_root()?;
         let image = image.clone();
         let read = tokio::task::spawn_blocking(move || Self::read(&root, &image)).await.ok()?;
@@ -126,7 +126,7 @@ impl StoredImage {
     }
 
     /// Whether the store has the blobs of all layers.
-    pub fn is_whole(&self) -> bool {
+    pub(crate) fn is_whole(&self) -> bool {
         self.layers.iter().all(|digest| self.directory.open(digest).is_ok())
     }
 

@@ -27,7 +27,7 @@ pub(super) struct Listed {
 }
 
 impl Listed {
-    pub fn first(manifest: impl Read) -> io::Result<Self> {
+    pub(super) fn first(manifest: impl Read) -> io::Result<Self> {
         let images: Vec<Self> = serde_json::from_reader(manifest.take(MAX_LIST_BYTES))?;
         images.into_iter().next().ok_or_else(no_image)
     }

@@ -13,7 +13,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 
 impl Pulls {
-    pub async fn copy_from_guests(self: Arc<Self>, node: String, view: View) {
+    pub(crate) async fn copy_from_guests(self: Arc<Self>, node: String, view: View) {
         loop {
             ticks::tick(LOOK_EVERY).await;
             let mut pause = Duration::ZERO;

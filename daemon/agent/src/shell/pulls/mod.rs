@@ -44,7 +44,7 @@ const REGISTRY_ANSWER: Duration = Duration::from_secs(6);
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 /// Shared by all pulls.
-pub struct Pulls {
+pub(crate) struct Pulls {
     pub engine: Arc<dyn Engine>,
     peers: Arc<dyn ImagePeers>,
     builds: Arc<Builds>,
@@ -70,7 +70,7 @@ struct Pull<'a> {
 }
 
 impl Pulls {
-    pub fn new(
+    pub(crate) fn new(
         engine: Arc<dyn Engine>,
         peers: Arc<dyn ImagePeers>,
         builds: Arc<Builds>,
@@ -87,7 +87,12 @@ impl Pulls {
     }
 
     /// Gets an image, and reports how that went.
-    pub async fn get(self: Arc<Self>, request: PullSpec, policy: String, reports: mpsc::Sender<Report>) {
+    pub(crate) async fn get(
+        self: Arc<Self>,
+        request: PullSpec,
+        policy: String,
+        reports: mpsc::Sender<Report>,
+    ) {
         let waited = Instant::now();
         let Ok(_permit) = self.at_once.acquire().await else { return };
         let begun = Instant::now();
@@ -109,7 +114,7 @@ impl Pulls {
         format!("{NO_BUILD} ({}): {why}", self.builds.catalog().architecture)
     }
 
-    pub async fn find(
+    pub(crate) async fn find(
         &self,
         request: &PullSpec,
         policy: &str,

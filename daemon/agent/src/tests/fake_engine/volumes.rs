@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 /// Calls wait while their result is `None`.
-pub struct FakeStorage {
+pub(crate) struct FakeStorage {
     dir: tempfile::TempDir,
     mount: watch::Sender<Option<Result<(), String>>>,
     drain: watch::Sender<Option<Result<(), DrainError>>>,
@@ -17,7 +17,7 @@ pub struct FakeStorage {
 }
 
 impl FakeStorage {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         let (mount, drain) = (watch::Sender::new(Some(Ok(()))), watch::Sender::new(None));
         Self { dir: tempfile::tempdir().unwrap(), mount, drain, broken: Mutex::default() }
     }

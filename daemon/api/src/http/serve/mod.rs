@@ -59,7 +59,7 @@ pub struct Visitor {
 
 impl Visitor {
     /// For who has found out whose a request is.
-    pub fn recognize(&self) {
+    pub(crate) fn recognize(&self) {
         self.is_known.store(true, Ordering::Relaxed);
     }
 
@@ -148,11 +148,6 @@ pub async fn serve(
         abort.cancel();
         connections.wait().await;
     }
-}
-
-/// The application protocols to put into the TLS configuration.
-pub fn alpn() -> Vec<Vec<u8>> {
-    vec![b"h2".to_vec(), b"http/1.1".to_vec()]
 }
 
 /// Serves one connection to its end.

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 const OWN_BITS: u32 = 64;
 
 #[derive(Clone, Debug)]
-pub struct Places {
+pub(crate) struct Places {
     /// What one address may have.
     most: usize,
     taken: Arc<Mutex<HashMap<IpAddr, usize>>>,
@@ -16,18 +16,18 @@ pub struct Places {
 
 /// One connection's, given back when it is dropped.
 #[derive(Debug)]
-pub struct Place {
+pub(super) struct Place {
     of: IpAddr,
     places: Places,
 }
 
 impl Places {
-    pub fn new(most: usize) -> Self {
+    pub(super) fn new(most: usize) -> Self {
         Self { most, taken: Arc::default() }
     }
 
     /// One more for an address, unless it has all that it may have.
-    pub fn take(&self, address: IpAddr) -> Option<Place> {
+    pub(super) fn take(&self, address: IpAddr) -> Option<Place> {
         let of = match address.to_canonical() {
             IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> OWN_BITS << OWN_BITS).into(),
             ip => ip,

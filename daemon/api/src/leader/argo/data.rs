@@ -10,7 +10,7 @@ use gaggle_workflow::task::{Listing, Report, Request};
 use serde_json::Value;
 use std::cell::Cell;
 
-pub async fn run(
+pub(super) async fn run(
     view: &View,
     namespace: &str,
     client: Client,

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const DEFAULT_TIMEOUT_SECONDS: u32 = 30;
 
-pub async fn run(client: Client, request: &Request) -> Result<Report, String> {
+pub(super) async fn run(client: Client, request: &Request) -> Result<Report, String> {
     let template: Http = serde_json::from_str(&request.template).map_err(|error| error.to_string())?;
     let (method, url) = (template.method.as_deref().unwrap_or("GET"), &template.url);
     let headers: Vec<_> =

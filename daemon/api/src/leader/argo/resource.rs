@@ -28,7 +28,7 @@ const POLL: Duration = Duration::from_secs(1);
 const TOKEN_SECONDS: u32 = 600;
 
 /// Whether the workflow's author may act as the request's ServiceAccount.
-pub fn check_account(store: &Store, workflow: &Key, request: &Request) -> Result<(), String> {
+pub(crate) fn check_account(store: &Store, workflow: &Key, request: &Request) -> Result<(), String> {
     let (namespace, account) = (&workflow.namespace, &request.service_account);
     let is_refused =
         store.get(workflow).is_none_or(|workflow| workflow.annotation(unprivileged::MARK).is_some())
@@ -42,7 +42,7 @@ pub fn check_account(store: &Store, workflow: &Key, request: &Request) -> Result
     Ok(())
 }
 
-pub struct Call<'a> {
+pub(crate) struct Call<'a> {
     pub state: &'a ApiState,
     pub api: Router,
     pub namespace: &'a str,
@@ -54,7 +54,7 @@ pub struct Call<'a> {
 }
 
 impl Call<'_> {
-    pub async fn run(&self) -> Result<Report, String> {
+    pub(super) async fn run(&self) -> Result<Report, String> {
         let template: ResourceTemplate =
             serde_json::from_str(&self.request.template).map_err(|error| error.to_string())?;
         let flags = ResourceFlags::parse(&template.flags)?;

@@ -15,11 +15,11 @@ const TELL_AFTER: Duration = Duration::from_secs(3);
 
 /// A scope's semaphore exists while a step holds it or waits for it.
 #[derive(Default)]
-pub struct Slots(Mutex<HashMap<String, Weak<Semaphore>>>);
+pub(crate) struct Slots(Mutex<HashMap<String, Weak<Semaphore>>>);
 
 impl Slots {
     /// Waits for a slot, which is held until the result is dropped.
-    pub async fn take(&self, workflow: &Key, waiting: &Waiting) -> Vec<OwnedSemaphorePermit> {
+    pub(super) async fn take(&self, workflow: &Key, waiting: &Waiting) -> Vec<OwnedSemaphorePermit> {
         let Key { namespace, name, .. } = workflow;
         let mut permits = Vec::new();
         // The narrowest comes first, so that a waiting step takes nothing from a wider scope.

@@ -12,22 +12,22 @@ use tokio::io::AsyncBufRead;
 use tokio_util::io::StreamReader;
 use tower::ServiceExt;
 
-pub const MERGE_PATCH: &str = "application/merge-patch+json";
+pub(crate) const MERGE_PATCH: &str = "application/merge-patch+json";
 /// `Accept` values that leave out everything but the metadata.
-pub const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
-pub const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
+pub(crate) const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
+pub(crate) const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
 
 #[derive(Clone)]
-pub struct Client {
+pub(crate) struct Client {
     pub api: Router,
     /// The value of the Authorization header.
     pub authorization: String,
     /// The connection of the person for whom it acts.
-    pub visitor: Option<Visitor>,
+    pub(crate) visitor: Option<Visitor>,
 }
 
 /// An HTTP status code and a message.
-pub struct Refusal(pub u16, pub String);
+pub(crate) struct Refusal(pub u16, pub String);
 
 impl From<String> for Refusal {
     fn from(message: String) -> Self {
@@ -42,24 +42,30 @@ impl From<io::Error> for Refusal {
 }
 
 impl Client {
-    pub async fn get(&self, path: &str) -> Result<Value, Refusal> {
+    pub(crate) async fn get(&self, path: &str) -> Result<Value, Refusal> {
         self.call("GET", path, &Value::Null).await
     }
 
-    pub async fn call(&self, method: &str, path: &str, body: &Value) -> Result<Value, Refusal> {
+    pub(crate) async fn call(&self, method: &str, path: &str, body: &Value) -> Result<Value, Refusal> {
         self.send(method, path, "application/json", body).await
     }
 
-    pub async fn send(&self, method: &str, path: &str, media: &str, body: &Value) -> Result<Value, Refusal> {
+    pub(crate) async fn send(
+        &self,
+        method: &str,
+        path: &str,
+        media: &str,
+        body: &Value,
+    ) -> Result<Value, Refusal> {
         json(self.exchange(method, path, (header::CONTENT_TYPE, media), body).await?).await
     }
 
-    pub async fn get_as(&self, path: &str, accept: &str) -> Result<Value, Refusal> {
+    pub(crate) async fn get_as(&self, path: &str, accept: &str) -> Result<Value, Refusal> {
         json(self.exchange("GET", path, (header::ACCEPT, accept), &Value::Null).await?).await
     }
 
     /// A successful answer whose body has not been read.
-    pub async fn open(&self, path: &str) -> Result<Response, Refusal> {
+    pub(crate) async fn open(&self, path: &str) -> Result<Response, Refusal> {
         self.exchange("GET", path, (header::ACCEPT, "*/*"), &Value::Null).await
     }
 
@@ -91,17 +97,17 @@ async fn json(response: Response) -> Result<Value, Refusal> {
     Ok(serde_json::from_slice(&bytes).unwrap_or_default())
 }
 
-pub fn reader(response: Response) -> impl AsyncBufRead + Send + Unpin + 'static {
+pub(crate) fn reader(response: Response) -> impl AsyncBufRead + Send + Unpin + 'static {
     StreamReader::new(response.into_body().into_data_stream().map_err(io::Error::other))
 }
 
 /// Escapes a query value.
-pub fn escape(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
     url::form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
 /// Checks that a name cannot change the meaning of the path that it becomes part of.
-pub fn segment(name: &str) -> Result<&str, String> {
+pub(crate) fn segment(name: &str) -> Result<&str, String> {
     let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "-._:".contains(c));
     if is_plain && !matches!(name, "" | "." | "..") {
         Ok(name)

@@ -23,7 +23,7 @@ const BLOCK_BYTES: usize = 512;
 const MAX_HEADER_BYTES: u64 = 1 << 20;
 
 /// What a download's path names.
-pub struct Download<'a> {
+pub(crate) struct Download<'a> {
     namespace: &'a str,
     workflow: &'a str,
     node: &'a str,
@@ -35,7 +35,7 @@ pub struct Download<'a> {
 }
 
 impl<'a> Download<'a> {
-    pub fn of(path: &'a [&'a str]) -> Option<Self> {
+    pub(super) fn of(path: &'a [&'a str]) -> Option<Self> {
         let (namespace, workflow, node, side, artifact, file) = match *path {
             ["artifacts", namespace, name, node, artifact] => {
                 (namespace, name, node, "outputs", artifact, &[][..])
@@ -58,7 +58,7 @@ impl<'a> Download<'a> {
         Some(Self { namespace, workflow, node, side, artifact, file })
     }
 
-    pub async fn answer(&self, client: &Client) -> Result<Response, Refusal> {
+    pub(super) async fn answer(&self, client: &Client) -> Result<Response, Refusal> {
         let name = resolve(client, segment(self.namespace)?, self.workflow).await?;
         let path = format!("{}/{name}", collection("workflows", self.namespace));
         let workflow = client.get(&path).await?;

@@ -11,9 +11,13 @@ use serde_json::Value;
 use tokio::io::AsyncBufReadExt;
 
 /// A year: Argo's clients take the end of a stream for a failure.
-pub const NO_TIMEOUT: &str = "timeoutSeconds=31536000";
+pub(crate) const NO_TIMEOUT: &str = "timeoutSeconds=31536000";
 
-pub async fn workflows(client: &Client, namespace: &str, mut params: Params) -> Result<Messages, Refusal> {
+pub(super) async fn workflows(
+    client: &Client,
+    namespace: &str,
+    mut params: Params,
+) -> Result<Messages, Refusal> {
     let mut fields = params.take("listOptions.fieldSelector").unwrap_or_default();
     if let Some(name) = take_name(&mut fields) {
         let name = format!("metadata.name={}", resolve(client, namespace, &name).await?);
@@ -24,7 +28,7 @@ pub async fn workflows(client: &Client, namespace: &str, mut params: Params) -> 
 }
 
 /// Kubernetes Events, without the type of the change.
-pub async fn events(client: &Client, namespace: &str, params: Params) -> Result<Messages, Refusal> {
+pub(super) async fn events(client: &Client, namespace: &str, params: Params) -> Result<Messages, Refusal> {
     let path = match namespace {
         "" => "/api/v1/events".to_owned(),
         _ => format!("/api/v1/namespaces/{namespace}/events"),
@@ -51,7 +55,7 @@ fn options(mut params: Params) -> Result<String, String> {
 }
 
 /// A watch of the Kubernetes API: objects with `type` and `object`.
-pub async fn watch(client: &Client, path: &str, query: &str) -> Result<Messages, Refusal> {
+pub(super) async fn watch(client: &Client, path: &str, query: &str) -> Result<Messages, Refusal> {
     let lines = reader(client.open(&format!("{path}?watch=true&{query}")).await?).lines();
     let changes = stream::try_unfold(lines, async |mut lines| {
         let Some(line) = lines.next_line().await? else { return Ok(None) };

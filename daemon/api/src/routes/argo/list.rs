@@ -48,7 +48,7 @@ impl Filter {
     }
 }
 
-pub async fn list(
+pub(super) async fn list(
     client: &Client,
     plural: &str,
     namespace: &str,
@@ -91,7 +91,7 @@ pub async fn list(
 }
 
 /// The workflow that `name` stands for.
-pub async fn resolve(client: &Client, namespace: &str, name: &str) -> Result<String, Refusal> {
+pub(super) async fn resolve(client: &Client, namespace: &str, name: &str) -> Result<String, Refusal> {
     if name != LATEST {
         return Ok(segment(name)?.into());
     }
@@ -103,7 +103,7 @@ pub async fn resolve(client: &Client, namespace: &str, name: &str) -> Result<Str
 }
 
 /// Removes the name from a field selector.
-pub fn take_name(fields: &mut String) -> Option<String> {
+pub(crate) fn take_name(fields: &mut String) -> Option<String> {
     let mut terms: Vec<&str> = fields.split(',').collect();
     let at = terms.iter().position(|term| term.starts_with("metadata.name="))?;
     let name = terms.remove(at).rsplit('=').next().map(str::to_owned);

@@ -34,7 +34,7 @@ struct Logs {
     grep: Regex,
 }
 
-pub async fn logs(
+pub(super) async fn logs(
     client: &Client,
     (namespace, name): (&str, &str),
     pod: Option<&str>,

@@ -4,7 +4,7 @@ use gaggle_model::format::exposition::{Kind, Page};
 use gaggle_sched::state::View;
 use gaggle_workflow::metrics::{SeriesKind, current};
 
-pub fn show(view: &View, page: &mut Page) {
+pub(crate) fn show(view: &View, page: &mut Page) {
     let now = gaggle_model::now().as_millisecond();
     for (name, family) in view.read(|store| current(store, now)) {
         let Some(first) = family.first() else { continue };

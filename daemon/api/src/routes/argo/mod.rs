@@ -1,15 +1,15 @@
 //! Argo's REST API, the download of artifacts, and workflow metrics.
 
-pub mod artifacts;
-pub mod client;
+pub(crate) mod artifacts;
+pub(crate) mod client;
 mod downloads;
 mod events;
 mod list;
 mod logs;
-pub mod metrics;
+pub(crate) mod metrics;
 mod params;
-pub mod rest;
-pub mod stand_in;
+pub(crate) mod rest;
+pub(crate) mod stand_in;
 mod wire;
 
 use rest::REST_PORT;

@@ -45,7 +45,7 @@ pub(crate) enum StandIn {
 
 impl StandIn {
     /// The stand-in that answers a request, if any.
-    pub fn of(state: &ApiState, target: &Target, query: &Query, parts: &Parts) -> Option<Self> {
+    pub(crate) fn of(state: &ApiState, target: &Target, query: &Query, parts: &Parts) -> Option<Self> {
         let server = parts.extensions.get::<ArgoServer>().filter(|_| target.namespace == NAMESPACE)?;
         let is_lookup = parts.method == Method::GET
             && parts.headers.get("kubectl-command").is_some_and(|command| command == "kubectl port-forward");
@@ -79,7 +79,12 @@ impl StandIn {
         read::current(state, target).is_err().then_some(stand_in)
     }
 
-    pub async fn answer(self, state: &ApiState, query: &Query, parts: Parts) -> Result<Response, ApiError> {
+    pub(crate) async fn answer(
+        self,
+        state: &ApiState,
+        query: &Query,
+        parts: Parts,
+    ) -> Result<Response, ApiError> {
         match self {
             Self::Object(object) => Ok(json_response(200, &object)),
             Self::Port(server) => {

@@ -15,7 +15,7 @@ const EVENT_STREAM: &str = "text/event-stream";
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// The messages of a stream. The first error ends it.
-pub type Messages = BoxStream<'static, Result<Value, Refusal>>;
+pub(super) type Messages = BoxStream<'static, Result<Value, Refusal>>;
 
 /// The HTTP status that Argo gives for one of Kubernetes, and gRPC's code.
 fn codes(status: u16) -> (u16, u8) {
@@ -33,7 +33,7 @@ fn codes(status: u16) -> (u16, u8) {
     }
 }
 
-pub fn error(Refusal(status, message): Refusal) -> Response {
+pub(super) fn error(Refusal(status, message): Refusal) -> Response {
     let (status, code) = codes(status);
     let mut response = json_response(status, &json!({"code": code, "message": message}));
     if matches!(status, 429 | 503) {
@@ -43,7 +43,7 @@ pub fn error(Refusal(status, message): Refusal) -> Response {
 }
 
 /// One JSON object per line, or server-sent events if the request accepts those.
-pub fn stream(request: &HeaderMap, messages: Messages) -> Response {
+pub(super) fn stream(request: &HeaderMap, messages: Messages) -> Response {
     let is_sse = request.get(header::ACCEPT).is_some_and(|accept| accept == EVENT_STREAM);
     let pieces = stream::unfold(Some(messages), move |messages| async move {
         let mut messages = messages?;

@@ -23,13 +23,13 @@ use tokio::time::Instant;
 /// A node that has just started finds the others within this.
 const JOINS_WITHIN: Duration = Duration::from_secs(10);
 
-pub struct Absence {
+pub(crate) struct Absence {
     state: ApiState,
     started: Instant,
 }
 
 impl Absence {
-    pub fn new(state: ApiState) -> Self {
+    pub(crate) fn new(state: ApiState) -> Self {
         Self { state, started: Instant::now() }
     }
 
@@ -75,7 +75,7 @@ impl Absence {
 }
 
 /// Middleware behind [`crate::access::guard`].
-pub async fn confirm(State(absence): State<Arc<Absence>>, request: Request, next: Next) -> Response {
+pub(crate) async fn confirm(State(absence): State<Arc<Absence>>, request: Request, next: Next) -> Response {
     let majority = request.extensions().get::<MajorityConnected>().filter(|_| absence.is_lacking(&request));
     let Some(MajorityConnected(majority)) = majority.cloned() else { return next.run(request).await };
     // An apply creates what it does not find, and that merges with a committed object. Without quorum it must not wait.

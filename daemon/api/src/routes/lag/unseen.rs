@@ -18,7 +18,7 @@ const MAX_OBJECTS: usize = 20_000;
 const COMMITTED_WITHIN: Duration = Duration::from_secs(120);
 const SWEEP_PERIOD: Duration = Duration::from_secs(1);
 
-pub struct Unseen {
+pub(crate) struct Unseen {
     pub(super) view: View,
     quorum: watch::Receiver<bool>,
     propose: Arc<dyn Propose>,
@@ -57,7 +57,7 @@ impl Awaited {
 
 impl Unseen {
     /// Routes the writes of `state` through a new record.
-    pub fn install(state: &mut ApiState) -> Arc<Self> {
+    pub(crate) fn install(state: &mut ApiState) -> Arc<Self> {
         let unseen = Arc::new(Self {
             view: state.view.clone(),
             quorum: state.quorum.clone(),

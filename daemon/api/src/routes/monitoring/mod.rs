@@ -3,7 +3,7 @@
 
 mod requests;
 
-pub use requests::{Requests, count};
+pub(crate) use requests::{Requests, count};
 
 use crate::http::version::GIT_VERSION;
 use crate::state::ApiState;
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Everything that is measured here; `own` adds what the daemon knows beside the API.
-pub fn answer(state: &ApiState, requests: &Requests, own: impl Fn(&mut Page)) -> Response {
+pub(crate) fn answer(state: &ApiState, requests: &Requests, own: impl Fn(&mut Page)) -> Response {
     let mut page = Page::default();
     requests.show(&mut page);
     objects(state, &mut page);

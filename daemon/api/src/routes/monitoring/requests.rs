@@ -48,7 +48,7 @@ struct Series {
 }
 
 /// Everything that was counted since the start.
-pub struct Requests {
+pub(crate) struct Requests {
     kinds: Kinds,
     /// By what they are about and the code of the answer.
     series: Mutex<BTreeMap<(About, u16), Series>>,
@@ -57,7 +57,7 @@ pub struct Requests {
 }
 
 /// For `axum::middleware::from_fn_with_state`, behind the gate, which knows what a request is about.
-pub async fn count(State(requests): State<Arc<Requests>>, request: Request, next: Next) -> Response {
+pub(crate) async fn count(State(requests): State<Arc<Requests>>, request: Request, next: Next) -> Response {
     let Some(attributes) = request.extensions().get::<Attributes>().cloned() else {
         return next.run(request).await;
     };
@@ -126,7 +126,7 @@ impl About {
 }
 
 impl Requests {
-    pub fn new(kinds: Kinds) -> Self {
+    pub(crate) fn new(kinds: Kinds) -> Self {
         Self { kinds, series: Mutex::default(), reading: AtomicUsize::new(0), writing: AtomicUsize::new(0) }
     }
 
@@ -146,7 +146,7 @@ impl Requests {
         self.series.lock().unwrap_or_else(PoisonError::into_inner).entry(key).or_default().add(took);
     }
 
-    pub fn show(&self, page: &mut Page) {
+    pub(crate) fn show(&self, page: &mut Page) {
         let all = self.series.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let name = "apiserver_request_total";
         page.metric(name, Kind::Counter, "Completed requests, by verb, resource and status code.");

@@ -9,17 +9,17 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
 /// What every document has, also one of kinds that people defined.
-pub const AROUND: &[&str] = &[DELETE_OPTIONS, STATUS, LIST_META];
+pub(crate) const AROUND: &[&str] = &[DELETE_OPTIONS, STATUS, LIST_META];
 /// A patch's body: its form is its media type's.
-pub const PATCH: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.Patch";
-pub const DELETE_OPTIONS: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions";
-pub const STATUS: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.Status";
-pub const SCALE: &str = "io.k8s.api.autoscaling.v1.Scale";
-pub const EVICTION: &str = "io.k8s.api.policy.v1.Eviction";
-pub const BINDING: &str = "io.k8s.api.core.v1.Binding";
-pub const TOKEN_REQUEST: &str = "io.k8s.api.authentication.v1.TokenRequest";
-pub const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
-pub const LIST_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ListMeta";
+pub(super) const PATCH: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.Patch";
+pub(crate) const DELETE_OPTIONS: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions";
+pub(crate) const STATUS: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.Status";
+pub(crate) const SCALE: &str = "io.k8s.api.autoscaling.v1.Scale";
+pub(crate) const EVICTION: &str = "io.k8s.api.policy.v1.Eviction";
+pub(crate) const BINDING: &str = "io.k8s.api.core.v1.Binding";
+pub(crate) const TOKEN_REQUEST: &str = "io.k8s.api.authentication.v1.TokenRequest";
+pub(crate) const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
+pub(crate) const LIST_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ListMeta";
 
 /// Types that Kubernetes publishes without saying what they hold.
 const ANYTHING: &[&str] = &[
@@ -30,16 +30,16 @@ const ANYTHING: &[&str] = &[
 ];
 
 /// A reference to a schema.
-pub fn refer(name: &str) -> Value {
+pub(crate) fn refer(name: &str) -> Value {
     json!({"$ref": format!("{REFERENCE}{name}")})
 }
 
-pub fn list_of(name: &str) -> String {
+pub(crate) fn list_of(name: &str) -> String {
     format!("{name}List")
 }
 
 /// Everything that these schemas are made of, and they themselves.
-pub fn closure<'a>(
+pub(crate) fn closure<'a>(
     definitions: &'a Definitions,
     names: impl IntoIterator<Item = &'a str>,
 ) -> Map<String, Value> {
@@ -68,7 +68,7 @@ fn references<'a>(schema: &'a Value, found: &mut Vec<&'a str>) {
 }
 
 /// Says which kinds the schemas are of, also where another group's objects hold them. `kinds`: schemas and identities.
-pub fn identify<'a>(
+pub(super) fn identify<'a>(
     schemas: &mut Map<String, Value>,
     kinds: impl Iterator<Item = (&'a str, Value)>,
     group_version: (&str, &str),
@@ -92,7 +92,7 @@ pub fn identify<'a>(
 }
 
 /// Adds the schema that somebody defined a kind with, and tells its name: `com.example.stable.v1.CronTab`.
-pub fn add_defined(schemas: &mut Map<String, Value>, kind: &Kind, published: &Value) -> String {
+pub(crate) fn add_defined(schemas: &mut Map<String, Value>, kind: &Kind, published: &Value) -> String {
     let mut parts: Vec<&str> = kind.group.split('.').rev().collect();
     parts.extend([kind.version.as_str(), kind.kind.as_str()]);
     let metadata = json!({"description": "Standard object metadata.", "allOf": [refer(OBJECT_META)]});
@@ -102,7 +102,7 @@ pub fn add_defined(schemas: &mut Map<String, Value>, kind: &Kind, published: &Va
 }
 
 /// Adds the schema of a kind's lists.
-pub fn add_list(schemas: &mut Map<String, Value>, kind: &Kind, name: &str) {
+pub(crate) fn add_list(schemas: &mut Map<String, Value>, kind: &Kind, name: &str) {
     let text = |of: &str| schemas.get(name).and_then(|schema| schema["properties"][of].as_object().cloned());
     let (kind_field, version_field) = (text("kind"), text("apiVersion"));
     let list = kind.list.as_str();
@@ -120,7 +120,7 @@ pub fn add_list(schemas: &mut Map<String, Value>, kind: &Kind, name: &str) {
     schemas.insert(list_of(name), schema);
 }
 
-pub fn identity(group: &str, version: &str, kind: &str) -> Value {
+pub(super) fn identity(group: &str, version: &str, kind: &str) -> Value {
     json!({"group": group, "version": version, "kind": kind})
 }
 

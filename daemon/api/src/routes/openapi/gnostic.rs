@@ -45,7 +45,7 @@ impl Message {
 }
 
 /// `Document`, of one that [`super::version_2`] has made.
-pub fn document(of: &Value) -> Vec<u8> {
+pub(super) fn document(of: &Value) -> Vec<u8> {
     let mut document = Message::default();
     document.bytes(1, text(of, "/swagger").as_bytes());
     document.message(2, |info| {

@@ -35,7 +35,7 @@ const ASK_AGAIN: &str = "no-cache, private";
 const PIECE_BYTES: usize = 64 << 10;
 
 /// `GET /openapi/v3`
-pub async fn index(State(state): State<ApiState>) -> Response {
+pub(crate) async fn index(State(state): State<ApiState>) -> Response {
     let documents = match All::of(&state).await {
         Ok(documents) => documents,
         Err(error) => return error.into_response(),
@@ -51,7 +51,7 @@ pub async fn index(State(state): State<ApiState>) -> Response {
 }
 
 /// `GET /openapi/v3/api/v1` and `GET /openapi/v3/apis/GROUP/VERSION`
-pub async fn group_document(
+pub(crate) async fn group_document(
     State(state): State<ApiState>,
     Path(wanted): Path<String>,
     uri: Uri,
@@ -116,7 +116,7 @@ fn listed(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
 }
 
 /// `GET /openapi/v2`: everything in one document, as JSON; as protobuf, without the paths.
-pub async fn in_version_2(State(state): State<ApiState>, headers: HeaderMap) -> Response {
+pub(crate) async fn in_version_2(State(state): State<ApiState>, headers: HeaderMap) -> Response {
     let is_binary = listed(&headers, header::ACCEPT).any(|media| media == V2_ASKED);
     let answer = async {
         let documents = All::of(&state).await?;
@@ -167,7 +167,7 @@ impl Document {
 }
 
 /// Documents of version 3.
-pub struct Documents {
+pub(crate) struct Documents {
     /// By their path below `/openapi/v3`.
     by_path: BTreeMap<String, Document>,
     /// These and those of Kubernetes' own kinds in one of version 2, made when somebody asks first.
@@ -206,7 +206,7 @@ impl Documents {
     }
 
     /// Those of the groups that people defined.
-    pub fn of_defined(catalogue: &Catalogue) -> Self {
+    pub(crate) fn of_defined(catalogue: &Catalogue) -> Self {
         let all = kinds::group_versions(catalogue.defined()).into_iter();
         Self::of(all.map(|group_version| (group_version, defined_document(catalogue, group_version))))
     }

@@ -92,7 +92,7 @@ const OBJECT_BODIES: &[&str] =
 const CONNECTS: &[&str] = &["Get", "Post", "Put", "Patch", "Delete", "Head", "Options"];
 
 /// Adds everything that can be asked about a kind. `schema` is its schema's name.
-pub fn add(paths: &mut Map<String, Value>, kind: &Kind, schema: &str) {
+pub(super) fn add(paths: &mut Map<String, Value>, kind: &Kind, schema: &str) {
     let start = format!("/{}", path_of(&kind.group, &kind.version));
     let all = format!("{start}/{}", kind.plural);
     let collection = match kind.is_namespaced() {
@@ -178,7 +178,7 @@ pub fn add(paths: &mut Map<String, Value>, kind: &Kind, schema: &str) {
 }
 
 /// What can be asked by a review: its creation, which answers it. `schema` is its schema's name.
-pub fn of_review(review: &Review, schema: &str) -> Value {
+pub(crate) fn of_review(review: &Review, schema: &str) -> Value {
     let (group, version) = (capital(short_group(review.group)), capital(review_kinds::VERSION));
     let scope = if review.scope == Scope::Namespaced { "Namespaced" } else { "" };
     json!({

@@ -17,7 +17,7 @@ const TEXTS: [(&str, Option<&str>); 2] = [
 ];
 
 /// One document of all those of version 3.
-pub fn document(documents: impl Iterator<Item = Value>) -> Value {
+pub(super) fn document(documents: impl Iterator<Item = Value>) -> Value {
     let (mut definitions, mut paths) = (Map::new(), Map::new());
     for mut document in documents {
         let schemas = document.pointer_mut("/components/schemas").map(Value::take);

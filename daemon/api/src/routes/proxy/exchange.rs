@@ -29,14 +29,14 @@ const LINGER: Duration = Duration::from_secs(10);
 const NOBODY: &str = "127.0.0.1";
 
 /// The same connection with TLS in it.
-pub async fn encrypted(connection: Box<dyn Connection>) -> io::Result<Box<dyn Connection>> {
+pub(crate) async fn encrypted(connection: Box<dyn Connection>) -> io::Result<Box<dyn Connection>> {
     let connected = tokio::time::timeout(HANDSHAKE, insecure_tls::connect(NOBODY, connection)).await;
     Ok(Box::new(connected.map_err(|_| io::Error::other("TLS handshake timeout"))??))
 }
 
 /// Sends a request and returns its answer, whose body is read as the client reads it. `client` is the client's connection if it
 /// wants another protocol on it; `place` is held until everything has ended.
-pub async fn exchange(
+pub(super) async fn exchange(
     connection: Box<dyn Connection>,
     mut request: Request<Body>,
     client: Option<OnUpgrade>,

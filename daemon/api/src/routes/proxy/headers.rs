@@ -42,7 +42,7 @@ const IMPERSONATE: &str = "impersonate-";
 
 /// How client and pod see each other.
 #[derive(Clone, Debug, Default)]
-pub struct Way {
+pub(super) struct Way {
     /// The path under which the client finds the pod, with `proxy` at its end.
     own: String,
     /// The path that it asks for.
@@ -55,7 +55,7 @@ pub struct Way {
 }
 
 impl Way {
-    pub fn of(parts: &Parts, own: String, (pod, port): (&Value, u16)) -> Self {
+    pub(super) fn of(parts: &Parts, own: String, (pod, port): (&Value, u16)) -> Self {
         let named = parts.headers.get(HOST).and_then(|host| host.to_str().ok());
         // HTTP/2 says it before the headers.
         let host = parts.uri.authority().map(Authority::as_str).or(named).unwrap_or_default().to_owned();
@@ -64,7 +64,7 @@ impl Way {
     }
 
     /// What the pod hears.
-    pub fn there(&self, given: &HeaderMap, changes_protocol: bool) -> HeaderMap {
+    pub(super) fn there(&self, given: &HeaderMap, changes_protocol: bool) -> HeaderMap {
         let mut headers = given.clone();
         strip(&mut headers);
         // The API's own credentials. What the client is to send on was asked for, and is on its way.
@@ -92,7 +92,7 @@ impl Way {
     }
 
     /// Leaves in an answer what the client is to hear.
-    pub fn back(&self, answer: &mut Response) {
+    pub(super) fn back(&self, answer: &mut Response) {
         let given = answer.headers().clone();
         let changes_protocol = answer.status() == StatusCode::SWITCHING_PROTOCOLS;
         // The pod's version is about its own connection: the client's would end with an answer of HTTP/1.0.

@@ -36,7 +36,11 @@ const METHODS: [Method; 7] =
     [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE, Method::OPTIONS];
 
 /// Passes a request on to the pod that is meant, and its answer back.
-pub async fn pass_on(state: &ApiState, target: &Target, request: Request) -> Result<Response, ApiError> {
+pub(crate) async fn pass_on(
+    state: &ApiState,
+    target: &Target,
+    request: Request,
+) -> Result<Response, ApiError> {
     let (mut parts, body) = request.into_parts();
     if !METHODS.contains(&parts.method) {
         return Err(ApiError::method_not_allowed());

@@ -9,15 +9,15 @@ use std::sync::Arc;
 
 /// What a path names: `NAME`, `NAME:PORT` or `SCHEME:NAME:PORT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wanted<'a> {
-    pub is_tls: bool,
+pub(super) struct Wanted<'a> {
+    pub(crate) is_tls: bool,
     pub name: &'a str,
     /// A number, or of a service also a port's name; may be empty.
     port: &'a str,
 }
 
 impl<'a> Wanted<'a> {
-    pub fn parse(text: &'a str) -> Option<Self> {
+    pub(super) fn parse(text: &'a str) -> Option<Self> {
         let words: Vec<&str> = text.splitn(4, ':').collect();
         let (scheme, name, port) = match words[..] {
             [name] => ("", name, ""),
@@ -34,7 +34,7 @@ impl<'a> Wanted<'a> {
     }
 
     /// The port of a pod; where none is named the first that it declares, or the scheme's own.
-    pub fn port_of(&self, pod: &Value) -> Result<u16, ApiError> {
+    pub(crate) fn port_of(&self, pod: &Value) -> Result<u16, ApiError> {
         match self.port {
             "" => {
                 let first = declared(pod).find_map(|port| number(port, "/containerPort"));
@@ -45,7 +45,7 @@ impl<'a> Wanted<'a> {
     }
 
     /// One of the pods that stand for a service, and its port; `choice` says which of them.
-    pub fn behind(
+    pub(super) fn behind(
         &self,
         service: &Value,
         pods: &[Arc<Object>],
@@ -71,7 +71,7 @@ impl<'a> Wanted<'a> {
 }
 
 /// Whether a pod takes what is sent to a service.
-pub fn stands_for(pod: &Value, service: &Value) -> bool {
+pub(crate) fn stands_for(pod: &Value, service: &Value) -> bool {
     let labels = pod.pointer("/metadata/labels");
     let has = |name: &str, value: &str| labels.and_then(|labels| labels.get(name)?.as_str()) == Some(value);
     let mut selector = pairs(service, "/spec/selector").peekable();
@@ -89,7 +89,7 @@ pub fn stands_for(pod: &Value, service: &Value) -> bool {
 
 /// Whether a port is the pod's. One that has its desktop's network has all that listens there beside it, on the desktop's
 /// loopback, too: of that only what it declares is its own.
-pub fn is_open(pod: &Value, port: u16) -> bool {
+pub(super) fn is_open(pod: &Value, port: u16) -> bool {
     !flag(pod, "/spec/hostNetwork") || declared(pod).any(|own| number(own, "/containerPort") == Some(port))
 }
 

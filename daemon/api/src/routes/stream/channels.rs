@@ -18,12 +18,12 @@ use tokio_util::sync::CancellationToken;
 const PIECES_WAITING: usize = 8;
 /// kubectl gives up a connection on which it has heard no Pong for a minute, and ours are not answered while the
 /// socket is not read: it is sent one without having asked, so often. The network finds out if it is not there.
-pub const HEARTBEAT: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 20 });
+pub(super) const HEARTBEAT: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 20 });
 /// So long is a client waited for that is there and reads nothing: as long as Kubernetes keeps what is idle.
 const UNREAD: Duration = Duration::from_hours(4);
 
 /// A WebSocket that is served. It is closed when the last lane is dropped and all that was said has been sent.
-pub struct Channels {
+pub(crate) struct Channels {
     pieces: BTreeMap<u8, mpsc::Receiver<Vec<u8>>>,
     commands: mpsc::Sender<Command>,
     /// The client is gone.
@@ -32,7 +32,7 @@ pub struct Channels {
 
 impl Channels {
     /// Serves a socket in a task. What comes on other channels than `incoming` is dropped.
-    pub fn serve(
+    pub(super) fn serve(
         socket: WebSocket,
         protocol: Protocol,
         incoming: impl IntoIterator<Item = u8>,
@@ -70,11 +70,11 @@ impl Channels {
     }
 
     /// What the client sends on a channel; once.
-    pub fn take(&mut self, channel: u8) -> Option<mpsc::Receiver<Vec<u8>>> {
+    pub(super) fn take(&mut self, channel: u8) -> Option<mpsc::Receiver<Vec<u8>>> {
         self.pieces.remove(&channel)
     }
 
-    pub fn lane(&self, channel: u8) -> Lane {
+    pub(super) fn lane(&self, channel: u8) -> Lane {
         Lane::new(u32::from(channel), self.commands.clone())
     }
 }

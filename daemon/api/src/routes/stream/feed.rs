@@ -31,7 +31,7 @@ const BINARY: &str = "binary.k8s.io";
 const BASE64: &str = "base64.binary.k8s.io";
 
 /// A client that wants to be told by messages.
-pub struct Listener {
+pub(crate) struct Listener {
     offer: WebSocketOffer,
     protocol: String,
     place: SemaphorePermit<'static>,
@@ -39,7 +39,7 @@ pub struct Listener {
 
 impl Listener {
     /// Who asks so; `None` for one that reads an answer's body.
-    pub async fn of(parts: Parts) -> Result<Option<Self>, ApiError> {
+    pub(crate) async fn of(parts: Parts) -> Result<Option<Self>, ApiError> {
         if !WebSocketOffer::is_made(&parts.headers) {
             return Ok(None);
         }
@@ -53,12 +53,12 @@ impl Listener {
     }
 
     /// Tells it text, whatever its protocol.
-    pub fn texts(self, texts: impl Stream<Item = String> + Send + 'static) -> Response {
+    pub(crate) fn texts(self, texts: impl Stream<Item = String> + Send + 'static) -> Response {
         self.tell(texts.map(|text| Message::Text(text.into())))
     }
 
     /// Tells it bytes, as its protocol carries them.
-    pub fn bytes(self, pieces: ByteStream) -> Response {
+    pub(crate) fn bytes(self, pieces: ByteStream) -> Response {
         let is_text = self.protocol == BASE64;
         self.tell(pieces.map(move |piece| match piece {
             Ok(bytes) if is_text => Message::Text(STANDARD.encode(bytes).into()),

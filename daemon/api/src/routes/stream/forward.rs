@@ -27,7 +27,7 @@ const TAKEN_WITHIN: Duration = Duration::from_secs(60);
 
 /// Whose ports are meant.
 #[derive(Clone)]
-pub struct Forwarder {
+pub(crate) struct Forwarder {
     pods: Arc<dyn PodStreams>,
     pod: PodRef,
     /// Held once by the session, and once for each of its connections.
@@ -59,12 +59,12 @@ struct Half {
 }
 
 impl Forwarder {
-    pub fn new(pods: Arc<dyn PodStreams>, pod: PodRef) -> Self {
+    pub(super) fn new(pods: Arc<dyn PodStreams>, pod: PodRef) -> Self {
         Self { pods, pod, connections: Arc::default() }
     }
 
     /// Forwards as many connections as the client likes, one after the other and at once.
-    pub async fn over_spdy(self, mut session: Session) {
+    pub(super) async fn over_spdy(self, mut session: Session) {
         let mut halves: BTreeMap<String, Half> = BTreeMap::new();
         let mut look = tokio::time::interval(LOOK_EVERY);
         // Dropped with the session: nothing is forwarded for a client who is gone.
@@ -90,7 +90,7 @@ impl Forwarder {
     }
 
     /// Forwards one connection to each port, as the older protocol has it.
-    pub async fn over_channels(self, mut channels: Channels, ports: Vec<u16>) {
+    pub(super) async fn over_channels(self, mut channels: Channels, ports: Vec<u16>) {
         let mut connections = JoinSet::new();
         for (port, (data, error)) in ports.into_iter().zip(port_channels()) {
             let Some(pieces) = channels.take(data) else { continue };
@@ -131,7 +131,7 @@ impl Forwarder {
 }
 
 /// The data and error channels of the first, second ... port.
-pub fn port_channels() -> impl Iterator<Item = (u8, u8)> {
+pub(crate) fn port_channels() -> impl Iterator<Item = (u8, u8)> {
     (0..u8::MAX / 2).map(|place| (2 * place, 2 * place + 1))
 }
 

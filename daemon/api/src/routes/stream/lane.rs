@@ -4,7 +4,7 @@ use tokio::sync::mpsc;
 
 /// What is done on a lane.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Act {
+pub(crate) enum Act {
     Send(Vec<u8>),
     /// Nothing more will be sent.
     End,
@@ -13,38 +13,38 @@ pub enum Act {
 }
 
 /// For whoever writes the connection: a lane's number, and what is done on it.
-pub type Command = (u32, Act);
+pub(super) type Command = (u32, Act);
 
 /// Commands that wait to be written. Beyond them the lanes wait.
-pub const COMMANDS_WAITING: usize = 8;
+pub(crate) const COMMANDS_WAITING: usize = 8;
 
 /// The connection is gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Gone;
+pub(crate) struct Gone;
 
 /// The sending side of one stream.
 #[derive(Clone, Debug)]
-pub struct Lane {
+pub(crate) struct Lane {
     id: u32,
     commands: mpsc::Sender<Command>,
 }
 
 impl Lane {
-    pub fn new(id: u32, commands: mpsc::Sender<Command>) -> Self {
+    pub(crate) fn new(id: u32, commands: mpsc::Sender<Command>) -> Self {
         Self { id, commands }
     }
 
     /// Returns when there is room for it, which is as fast as the client reads.
-    pub async fn send(&self, bytes: Vec<u8>) -> Result<(), Gone> {
+    pub(crate) async fn send(&self, bytes: Vec<u8>) -> Result<(), Gone> {
         self.act(Act::Send(bytes)).await
     }
 
-    pub async fn end(&self) {
+    pub(crate) async fn end(&self) {
         // Where nobody is left to be told, it has ended.
         let _ = self.act(Act::End).await;
     }
 
-    pub async fn reset(&self) {
+    pub(crate) async fn reset(&self) {
         let _ = self.act(Act::Reset).await;
     }
 

@@ -11,12 +11,12 @@ mod forward;
 mod lane;
 mod process;
 mod protocol;
-pub mod request;
-pub mod spdy;
+pub(crate) mod request;
+pub(crate) mod spdy;
 mod upgrade;
 mod verdict;
 
-pub use feed::Listener;
+pub(crate) use feed::Listener;
 
 use crate::http::query::Query;
 use crate::http::target::Target;
@@ -55,7 +55,7 @@ const REMOTE_COMMAND: &[&str] =
 const KUBECTL_READY: Duration = Duration::from_millis(100);
 
 /// Answers a request for a stream, and serves the stream.
-pub async fn open(
+pub(crate) async fn open(
     state: &ApiState,
     target: &Target,
     query: &Query,
@@ -118,7 +118,7 @@ async fn talk(
     }
 }
 
-pub async fn forward(
+pub(crate) async fn forward(
     state: &ApiState,
     pod: PodRef,
     query: &Query,

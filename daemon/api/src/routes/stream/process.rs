@@ -25,12 +25,12 @@ struct Streams {
 }
 
 /// The channels on which a client sends.
-pub fn incoming(asked: Stdio) -> impl Iterator<Item = u8> {
+pub(super) fn incoming(asked: Stdio) -> impl Iterator<Item = u8> {
     [(asked.stdin, STDIN), (asked.tty, RESIZE)].into_iter().filter_map(|(is, channel)| is.then_some(channel))
 }
 
 /// A conversation over a WebSocket's channels.
-pub async fn over_channels(mut channels: Channels, asked: Stdio, verdict: Verdict, process: Process) {
+pub(crate) async fn over_channels(mut channels: Channels, asked: Stdio, verdict: Verdict, process: Process) {
     let streams = Streams {
         stdin: channels.take(STDIN),
         resize: channels.take(RESIZE),
@@ -50,7 +50,7 @@ pub async fn over_channels(mut channels: Channels, asked: Stdio, verdict: Verdic
 }
 
 /// A conversation over the streams of a SPDY connection.
-pub async fn over_spdy(mut session: Session, asked: Stdio, verdict: Verdict, process: Process) {
+pub(crate) async fn over_spdy(mut session: Session, asked: Stdio, verdict: Verdict, process: Process) {
     let gathered = tokio::time::timeout(STREAMS_WITHIN, gather(&mut session, asked, verdict)).await;
     let Ok(Some(streams)) = gathered else {
         return tracing::debug!("a client did not open the streams that it asked for");

@@ -6,12 +6,12 @@ use base64::engine::general_purpose::STANDARD;
 use gaggle_base::pods::TerminalSize;
 use serde::Deserialize;
 
-pub const STDIN: u8 = 0;
-pub const STDOUT: u8 = 1;
-pub const STDERR: u8 = 2;
+pub(super) const STDIN: u8 = 0;
+pub(super) const STDOUT: u8 = 1;
+pub(super) const STDERR: u8 = 2;
 /// How the conversation ended.
-pub const ERROR: u8 = 3;
-pub const RESIZE: u8 = 4;
+pub(crate) const ERROR: u8 = 3;
+pub(super) const RESIZE: u8 = 4;
 /// Since the fifth version: the channel in the next byte ends.
 const CLOSE: u8 = 255;
 
@@ -20,7 +20,7 @@ const SIZES_BYTES: usize = 4 << 10;
 
 /// How the end of a conversation is told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(super) enum Verdict {
     /// A `Status` object, with the exit code in it.
     Status,
     /// Nothing, or the words of an error.
@@ -35,7 +35,7 @@ enum Coding {
 
 /// One version of the protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Protocol {
+pub(super) struct Protocol {
     /// As the handshake names it; empty where the client named none.
     pub name: &'static str,
     pub verdict: Verdict,
@@ -48,7 +48,7 @@ const fn version(name: &'static str, verdict: Verdict, coding: Coding, closes: b
 }
 
 /// For processes.
-pub const PROCESS: &[Protocol] = &[
+pub(crate) const PROCESS: &[Protocol] = &[
     version("v5.channel.k8s.io", Verdict::Status, Coding::Binary, true),
     version("v4.channel.k8s.io", Verdict::Status, Coding::Binary, false),
     version("v4.base64.channel.k8s.io", Verdict::Status, Coding::Base64, false),
@@ -58,14 +58,14 @@ pub const PROCESS: &[Protocol] = &[
 ];
 
 /// For ports.
-pub const PORTS: &[Protocol] = &[
+pub(crate) const PORTS: &[Protocol] = &[
     version("v4.channel.k8s.io", Verdict::Text, Coding::Binary, false),
     version("v4.base64.channel.k8s.io", Verdict::Text, Coding::Base64, false),
     version("", Verdict::Text, Coding::Binary, false),
 ];
 
 /// The first of the client's protocols that is known; one who offers none gets the nameless.
-pub fn negotiate(offered: &[&str], known: &'static [Protocol]) -> Option<Protocol> {
+pub(crate) fn negotiate(offered: &[&str], known: &'static [Protocol]) -> Option<Protocol> {
     let find = |name: &str| known.iter().find(|protocol| protocol.name == name).copied();
     match offered {
         [] => find(""),
@@ -75,19 +75,19 @@ pub fn negotiate(offered: &[&str], known: &'static [Protocol]) -> Option<Protoco
 
 /// What a message says.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Message {
+pub(super) enum Message {
     Data { channel: u8, bytes: Vec<u8> },
     End { channel: u8 },
 }
 
 impl Protocol {
     /// Whether it is the newest, for which only client-go asks.
-    pub fn is_of_kubectl(&self) -> bool {
+    pub(crate) fn is_of_kubectl(&self) -> bool {
         self.closes
     }
 
     /// Reads a client's message; `None` if it makes no sense.
-    pub fn read(self, message: &[u8]) -> Option<Message> {
+    pub(super) fn read(self, message: &[u8]) -> Option<Message> {
         let (&first, rest) = message.split_first()?;
         if self.coding == Coding::Base64 {
             let channel = first.checked_sub(b'0')?;
@@ -101,7 +101,7 @@ impl Protocol {
     }
 
     /// A message with data for a client.
-    pub fn write(self, channel: u8, bytes: &[u8]) -> Written {
+    pub(super) fn write(self, channel: u8, bytes: &[u8]) -> Written {
         match self.coding {
             Coding::Binary => {
                 let mut message = Vec::with_capacity(bytes.len() + 1);
@@ -119,14 +119,14 @@ impl Protocol {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Written {
+pub(super) enum Written {
     Binary(Vec<u8>),
     Text(String),
 }
 
 /// Reads terminal sizes from JSON objects that follow one another.
 #[derive(Debug, Default)]
-pub struct Sizes(Vec<u8>);
+pub(crate) struct Sizes(Vec<u8>);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -137,7 +137,7 @@ struct Size {
 
 impl Sizes {
     /// The last whole size in what arrived: the ones before it do not matter any more.
-    pub fn read(&mut self, bytes: &[u8]) -> Option<TerminalSize> {
+    pub(super) fn read(&mut self, bytes: &[u8]) -> Option<TerminalSize> {
         self.0.extend_from_slice(bytes);
         let mut sizes = serde_json::Deserializer::from_slice(&self.0).into_iter::<Size>();
         let (mut last, mut broken) = (None, false);

@@ -10,7 +10,7 @@ use serde_json::Value;
 const PORTS: usize = 64;
 
 /// The pod, named for the desktop that runs it.
-pub fn pod_ref(pod: &Value) -> Result<PodRef, ApiError> {
+pub(crate) fn pod_ref(pod: &Value) -> Result<PodRef, ApiError> {
     let own = |pointer: &str| text(pod, pointer).to_owned();
     let (name, node) = (own("/metadata/name"), own("/spec/nodeName"));
     if node.is_empty() {
@@ -29,7 +29,7 @@ fn declared(pod: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// The container that is meant; with none named, the pod's default, or the only one.
-pub fn container<'a>(query: &'a Query, pod: &'a Value, name: &str) -> Result<&'a str, ApiError> {
+pub(crate) fn container<'a>(query: &'a Query, pod: &'a Value, name: &str) -> Result<&'a str, ApiError> {
     let containers: Vec<&str> = declared(pod).map(|container| text(container, "/name")).collect();
     let named = match query.text("container") {
         // One that the pod does not have is no default.
@@ -50,7 +50,7 @@ pub fn container<'a>(query: &'a Query, pod: &'a Value, name: &str) -> Result<&'a
 }
 
 /// A command to run in a container, and the streams that the client opens.
-pub fn exec(query: &Query, pod: &Value, name: &str) -> Result<(ProcessOptions, Stdio), ApiError> {
+pub(crate) fn exec(query: &Query, pod: &Value, name: &str) -> Result<(ProcessOptions, Stdio), ApiError> {
     let container = container(query, pod, name)?.to_owned();
     let command: Vec<String> = query.all("command").map(str::to_owned).collect();
     if command.is_empty() {
@@ -61,7 +61,7 @@ pub fn exec(query: &Query, pod: &Value, name: &str) -> Result<(ProcessOptions, S
 }
 
 /// A container's own process, and the streams that the client opens.
-pub fn attach(query: &Query, pod: &Value, name: &str) -> Result<(ProcessOptions, Stdio), ApiError> {
+pub(crate) fn attach(query: &Query, pod: &Value, name: &str) -> Result<(ProcessOptions, Stdio), ApiError> {
     let container = container(query, pod, name)?.to_owned();
     let asked = stdio(query)?;
     let declared = declared(pod).find(|declared| text(declared, "/name") == container);
@@ -84,7 +84,7 @@ fn stdio(query: &Query) -> Result<Stdio, ApiError> {
 }
 
 /// The ports that are asked for beforehand, as clients of the older protocol do.
-pub fn ports(query: &Query) -> Result<Vec<u16>, ApiError> {
+pub(crate) fn ports(query: &Query) -> Result<Vec<u16>, ApiError> {
     let words: Vec<&str> =
         query.all("ports").flat_map(|list| list.split(',')).filter(|word| !word.is_empty()).collect();
     if words.len() > PORTS {
@@ -94,7 +94,7 @@ pub fn ports(query: &Query) -> Result<Vec<u16>, ApiError> {
 }
 
 /// One port, as a query or a header names it.
-pub fn port(word: &str) -> Result<u16, ApiError> {
+pub(crate) fn port(word: &str) -> Result<u16, ApiError> {
     let wrong = || ApiError::bad_request(format!("port {word:?} is not a number between 1 and 65535"));
     word.parse().ok().filter(|port| *port > 0).ok_or_else(wrong)
 }

@@ -34,23 +34,23 @@ const READ_BYTES: usize = 32 << 10;
 const WRITES_WAITING: usize = 4;
 
 /// The protocol that a client offers.
-pub enum Offer {
+pub(super) enum Offer {
     WebSocket(WebSocketOffer),
     Spdy(SpdyOffer),
 }
 
-pub struct WebSocketOffer {
+pub(super) struct WebSocketOffer {
     upgrade: WebSocketUpgrade,
     protocols: Vec<String>,
 }
 
-pub struct SpdyOffer {
+pub(super) struct SpdyOffer {
     upgrade: OnUpgrade,
     versions: Vec<String>,
 }
 
 impl Offer {
-    pub async fn of(mut parts: Parts) -> Result<Self, ApiError> {
+    pub(super) async fn of(mut parts: Parts) -> Result<Self, ApiError> {
         let offered = parts.headers.get(UPGRADE).and_then(|value| value.to_str().ok()).unwrap_or_default();
         if offered.eq_ignore_ascii_case(SPDY) {
             let versions = words(&parts.headers, STREAM_VERSION);
@@ -84,13 +84,13 @@ fn no_common(offered: &[String], known: &[&str]) -> ApiError {
 }
 
 impl WebSocketOffer {
-    pub fn is_made(headers: &HeaderMap) -> bool {
+    pub(super) fn is_made(headers: &HeaderMap) -> bool {
         let offered = headers.get(UPGRADE).and_then(|value| value.to_str().ok());
         offered.is_some_and(|offered| offered.eq_ignore_ascii_case("websocket"))
     }
 
     /// What a request offers that asks for a WebSocket; of one that sends no message of more than `bytes`.
-    pub async fn of(mut parts: Parts, bytes: usize) -> Result<Self, ApiError> {
+    pub(super) async fn of(mut parts: Parts, bytes: usize) -> Result<Self, ApiError> {
         let protocols = words(&parts.headers, SEC_WEBSOCKET_PROTOCOL.as_str());
         let upgrade = WebSocketUpgrade::from_request_parts(&mut parts, &()).await;
         let upgrade = upgrade.map_err(|rejected| ApiError::bad_request(rejected.body_text()))?;
@@ -100,16 +100,16 @@ impl WebSocketOffer {
 
     /// The first of the client's protocols that is known, or else the first of all: browsers want to hear one of
     /// theirs. Empty where the client names none.
-    pub fn any(&self, known: &[&str]) -> String {
+    pub(super) fn any(&self, known: &[&str]) -> String {
         let found = self.protocols.iter().find(|offered| known.contains(&offered.as_str()));
         found.or(self.protocols.first()).cloned().unwrap_or_default()
     }
 
-    pub fn offers(&self, protocol: &str) -> bool {
+    pub(crate) fn offers(&self, protocol: &str) -> bool {
         self.protocols.iter().any(|offered| offered == protocol)
     }
 
-    pub fn channels(&self, known: &'static [Protocol]) -> Result<Protocol, ApiError> {
+    pub(crate) fn channels(&self, known: &'static [Protocol]) -> Result<Protocol, ApiError> {
         let offered: Vec<&str> = self.protocols.iter().map(String::as_str).collect();
         protocol::negotiate(&offered, known).ok_or_else(|| {
             let names: Vec<&str> =
@@ -119,7 +119,11 @@ impl WebSocketOffer {
     }
 
     /// The answer that changes the protocol, and what is done with the socket then.
-    pub fn accept<F>(self, protocol: &str, serve: impl FnOnce(WebSocket) -> F + Send + 'static) -> Response
+    pub(super) fn accept<F>(
+        self,
+        protocol: &str,
+        serve: impl FnOnce(WebSocket) -> F + Send + 'static,
+    ) -> Response
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -137,12 +141,12 @@ impl WebSocketOffer {
 
 impl SpdyOffer {
     /// The first of the client's versions that is known.
-    pub fn negotiate(&self, known: &[&'static str]) -> Result<&'static str, ApiError> {
+    pub(crate) fn negotiate(&self, known: &[&'static str]) -> Result<&'static str, ApiError> {
         let found = self.versions.iter().find_map(|offered| known.iter().find(|name| *name == offered));
         found.copied().ok_or_else(|| no_common(&self.versions, known))
     }
 
-    pub fn accept<F>(
+    pub(super) fn accept<F>(
         self,
         version: &'static str,
         serve: impl FnOnce(Session) -> F + Send + 'static,
@@ -187,7 +191,7 @@ fn plain(stream: TokioIo<Upgraded>) -> Session {
 }
 
 /// SPDY in the messages of a WebSocket.
-pub fn tunnel(socket: WebSocket) -> Session {
+pub(super) fn tunnel(socket: WebSocket) -> Session {
     let (mut sink, stream) = socket.split();
     let (to, mut pieces) = mpsc::channel::<Vec<u8>>(WRITES_WAITING);
     let reading = stream.filter_map(async |message| match message {
@@ -209,12 +213,12 @@ pub fn tunnel(socket: WebSocket) -> Session {
 }
 
 /// The end of a WebSocket. Without a code in it, clients take the end for an error.
-pub fn close(code: u16, reason: &'static str) -> Message {
+pub(super) fn close(code: u16, reason: &'static str) -> Message {
     Message::Close(Some(CloseFrame { code, reason: reason.into() }))
 }
 
 /// What a client is told whose message is larger than is taken; nothing where it was something else that broke.
-pub fn too_large(error: axum::Error) -> Option<Message> {
+pub(crate) fn too_large(error: axum::Error) -> Option<Message> {
     let error = error.into_inner().downcast::<tungstenite::Error>().ok()?;
     matches!(*error, tungstenite::Error::Capacity(_))
         .then(|| close(close_code::SIZE, "a message of more than 4 MiB: send it in smaller ones"))

@@ -7,7 +7,7 @@ use serde_json::json;
 
 impl Verdict {
     /// What is written there; nothing is a good end.
-    pub fn of(self, ended: &Ended) -> Vec<u8> {
+    pub(super) fn of(self, ended: &Ended) -> Vec<u8> {
         match self {
             Self::Status => status(ended),
             Self::Text => match ended {

@@ -6,7 +6,7 @@
 
 mod path;
 
-pub use path::to_query;
+pub(crate) use path::to_query;
 
 use super::stream::Listener;
 use crate::http::negotiate::Form;
@@ -67,7 +67,7 @@ enum Bookmarks {
     InitialEnd,
 }
 
-pub async fn watch(
+pub(crate) async fn watch(
     state: &ApiState,
     target: &Target,
     query: &Query,

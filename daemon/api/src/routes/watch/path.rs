@@ -5,7 +5,7 @@ use axum::extract::Request;
 use axum::http::{Method, Uri};
 
 /// Makes such a request an ordinary one, before anybody looks what it is about. For `axum::middleware::map_request`.
-pub async fn to_query(mut request: Request) -> Request {
+pub(crate) async fn to_query(mut request: Request) -> Request {
     let reads = matches!(*request.method(), Method::GET | Method::HEAD);
     if let Some(uri) = with_query(request.uri()).filter(|_| reads) {
         *request.uri_mut() = uri;

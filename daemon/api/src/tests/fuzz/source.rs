@@ -93,7 +93,7 @@ const MEDIA: &[&str] = &[
 ];
 
 /// Objects that are there from the beginning, to be changed.
-pub const GOOD: [(&str, &str); 8] = [
+pub(crate) const GOOD: [(&str, &str); 8] = [
     (
         "/api/v1/namespaces/default/pods",
         r#"{"metadata":{"name":"web"},"spec":{"containers":[{"name":"c","image":"i"}]}}"#,
@@ -123,9 +123,9 @@ pub const GOOD: [(&str, &str); 8] = [
 ];
 
 /// Makes requests.
-pub struct Source {
+pub(super) struct Source {
     pub random: StdRng,
-    pub schemas: Map<String, Value>,
+    pub(crate) schemas: Map<String, Value>,
     pub kinds: Vec<(&'static Kind, String)>,
 }
 
@@ -221,7 +221,7 @@ impl Source {
     }
 
     /// An object of a kind, under a name that others have as well.
-    pub fn of_kind(&mut self, kind: &Kind, schema: &str) -> Value {
+    pub(crate) fn of_kind(&mut self, kind: &Kind, schema: &str) -> Value {
         let mut object = self.value(&json!({ "$ref": format!("{}{schema}", schema::REFERENCE) }), 0);
         if !object.is_object() {
             return object;
@@ -360,7 +360,7 @@ impl Source {
     }
 
     /// `store`: what is there, of which most changes are made.
-    pub fn request(&mut self, store: &Store) -> (String, Request<Body>) {
+    pub(super) fn request(&mut self, store: &Store) -> (String, Request<Body>) {
         let index = self.random.random_range(0..self.kinds.len());
         let (kind, schema) = self.kinds[index].clone();
         let namespace = kind.is_namespaced().then_some("default");

@@ -151,7 +151,7 @@ impl Chart {
     }
 }
 
-pub fn render(report: &Report) -> String {
+pub(super) fn render(report: &Report) -> String {
     let duration_s = report.duration_s.max(1.0);
     let scale = (WIDTH / duration_s).max(MIN_PIXELS_PER_SECOND);
     let mut chart = Chart { elements: Vec::new(), scale, duration_s, y: 0.0 };

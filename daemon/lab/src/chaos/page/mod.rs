@@ -11,7 +11,7 @@ fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-pub fn render(report: &Report) -> String {
+pub(super) fn render(report: &Report) -> String {
     let Report { verdict, seed, nodes, guests, version, started, duration_s, .. } = report;
     let check =
         report.check.as_ref().map(|words| format!("<p>Check: <code>{}</code></p>", escape(&words.join(" "))));

@@ -23,7 +23,7 @@ const TASK: &str = r#"sleep 1; sha256sum < "$1" | cut -c 1-64; cat /proc/sys/ker
 const POLL: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_secs(5);
 
-pub struct Map;
+pub(super) struct Map;
 
 /// The different results that were downloaded for each input.
 type Results = BTreeMap<String, BTreeSet<String>>;

@@ -87,7 +87,7 @@ pub(super) struct Ending {
 }
 
 impl Ending {
-    pub fn announce(&self, is_judged: bool) {
+    pub(super) fn announce(&self, is_judged: bool) {
         if is_judged {
             self.healthy_since.get_or_init(Instant::now);
         }

@@ -7,10 +7,10 @@ use crate::history::work::Work;
 use crate::seed::Seed;
 use anyhow::Result;
 
-pub struct Pods(Work);
+pub(super) struct Pods(Work);
 
 impl Pods {
-    pub fn start(scene: &Scene) -> Result<Self> {
+    pub(super) fn start(scene: &Scene) -> Result<Self> {
         Work::start(scene.cluster.bench, scene.time).map(Self)
     }
 }

@@ -18,13 +18,13 @@ done"#;
 /// As many as there are replicas, so that a dead endpoint is likely to show.
 const SUCCESSES_IN_A_ROW: usize = REPLICAS;
 
-pub struct Service {
+pub(super) struct Service {
     dir: PathBuf,
     nodes: Vec<String>,
 }
 
 impl Service {
-    pub fn start(scene: &Scene) -> Result<Self> {
+    pub(super) fn start(scene: &Scene) -> Result<Self> {
         let bench = scene.cluster.bench;
         let access = &scene.cluster.access;
         let dir = fixture::evidence(bench, "service")?;

@@ -12,7 +12,7 @@ const PARTS: usize = 3;
 const POLL: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(5);
 
-pub struct Workflows;
+pub(super) struct Workflows;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]

@@ -26,13 +26,13 @@ const WATCHED: Duration = Duration::from_secs(60);
 /// The object that ends the watchers.
 const LAST: &str = "last";
 
-pub struct Writes {
+pub(super) struct Writes {
     recorder: Recorder,
     generations: usize,
 }
 
 impl Writes {
-    pub fn start(scene: &Scene) -> Result<Self> {
+    pub(super) fn start(scene: &Scene) -> Result<Self> {
         let generations = generations(scene.time);
         prepare(&scene.cluster.access, generations)?;
         Ok(Self { recorder: Recorder::create(&scene.report_dir.join("history.jsonl"))?, generations })

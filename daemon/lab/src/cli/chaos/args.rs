@@ -33,7 +33,7 @@ const DEFAULT_SETTLE: Duration = Duration::from_secs(5);
 /// Exits with 0 only if the cluster recovered from every fault and every check passed.
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
-pub struct ChaosArgs {
+pub(crate) struct ChaosArgs {
     /// Apply this manifest first; may be repeated
     #[arg(short = 'f', long, value_name = "FILE")]
     pub(super) filename: Vec<PathBuf>,
@@ -116,7 +116,7 @@ fn parse_minutes(text: &str) -> Result<Duration> {
 }
 
 /// The faults of a run.
-pub struct Schedule {
+pub(crate) struct Schedule {
     pub seed: u64,
     pub steps: Vec<Stage>,
     /// Those that the machine must have the tools for. Leaving one out in silence would change a seed's faults.
@@ -124,7 +124,7 @@ pub struct Schedule {
 }
 
 /// A schedule's file, and what it holds.
-pub struct Replayed(PathBuf, Replay);
+pub(crate) struct Replayed(PathBuf, Replay);
 
 fn in_file(file: &Path, error: &anyhow::Error) -> Usage {
     Usage(format!("cannot replay {}: {error:#}", file.display()))

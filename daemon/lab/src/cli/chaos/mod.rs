@@ -2,7 +2,7 @@
 
 mod args;
 
-pub use args::ChaosArgs;
+pub(super) use args::ChaosArgs;
 
 use super::lab::{DATA_DIR_VARIABLE, Lab};
 use super::up;
@@ -27,7 +27,7 @@ static INTERRUPT: std::sync::LazyLock<Stop> = std::sync::LazyLock::new(Stop::def
 
 type Environment = Vec<(&'static str, OsString)>;
 
-pub fn run(lab: &Lab, args: &ChaosArgs) -> Result<()> {
+pub(super) fn run(lab: &Lab, args: &ChaosArgs) -> Result<()> {
     let replayed = args.read_replay()?;
     if let Some(missing) = args.filename.iter().find(|file| !file.exists() && *file != Path::new("-")) {
         bail!(Usage(format!("there is no manifest {}", missing.display())));

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 /// Both rules.
 #[must_use]
-pub fn check(operations: &Operations) -> Vec<Violation> {
+pub(crate) fn check(operations: &Operations) -> Vec<Violation> {
     let mut violations = same_everywhere(operations);
     violations.extend(from_somebody(operations));
     violations

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// All three rules.
 #[must_use]
-pub fn check(operations: &Operations) -> Vec<Violation> {
+pub(crate) fn check(operations: &Operations) -> Vec<Violation> {
     let mut violations = one_state(operations);
     for name in operations.names() {
         let writes: Vec<&Operation> = operations.writes(name).collect();

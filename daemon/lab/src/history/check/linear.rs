@@ -9,7 +9,7 @@ use crate::history::record::{Action, Fields, Outcome};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 /// The limit on orderings tried for one object. Beyond it the history cannot be checked, which is not a pass.
-pub const MAX_ARRANGEMENTS: usize = 100_000;
+pub(crate) const MAX_ARRANGEMENTS: usize = 100_000;
 /// How many operations before the failing one are reported.
 const TOLD_BEFORE: usize = 12;
 
@@ -30,7 +30,7 @@ struct Step {
 
 /// Every object that is only written whole.
 #[must_use]
-pub fn check(operations: &Operations) -> Vec<Violation> {
+pub(crate) fn check(operations: &Operations) -> Vec<Violation> {
     let whole =
         |name: &&str| !operations.writes(name).any(|write| matches!(write.action, Action::Merge { .. }));
     operations.names().into_iter().filter(whole).filter_map(|name| one(operations, name)).collect()

@@ -15,18 +15,18 @@ const WAKES_S: f64 = 3.0;
 /// An interval in which a container ran without a gap.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Stretch {
-    pub from_s: f64,
-    pub to_s: f64,
+    pub(crate) from_s: f64,
+    pub(crate) to_s: f64,
     /// Whether it follows a gap.
     pub woke: bool,
 }
 
 /// The intervals of each container of one at-most-once pod.
-pub type Lives = BTreeMap<String, Vec<Stretch>>;
+pub(crate) type Lives = BTreeMap<String, Vec<Stretch>>;
 
 /// Parses heartbeat lines: the container, and the machine's clock in seconds. `None` if a line is malformed.
 #[must_use]
-pub fn lives(text: &str) -> Option<Lives> {
+pub(crate) fn lives(text: &str) -> Option<Lives> {
     let mut lives = Lives::new();
     for line in text.lines() {
         let (container, at_s) = line.split_once(' ')?;
@@ -44,7 +44,7 @@ pub fn lives(text: &str) -> Option<Lives> {
 
 /// Finds containers of one at-most-once pod that ran at the same time.
 #[must_use]
-pub fn check(identities: &BTreeMap<String, Lives>) -> Vec<Violation> {
+pub(crate) fn check(identities: &BTreeMap<String, Lives>) -> Vec<Violation> {
     let mut violations = Vec::new();
     for (name, lives) in identities {
         let stretches = lives.iter().flat_map(|(container, all)| all.iter().map(move |one| (container, one)));

@@ -15,14 +15,14 @@
 //!
 //! Beside the clients' history, the containers' own records are checked by [`work`] and [`lives`].
 
-pub mod agreement;
-pub mod durable;
-pub mod linear;
-pub mod lives;
-pub mod operations;
-pub mod order;
-pub mod sessions;
-pub mod watches;
+pub(crate) mod agreement;
+pub(crate) mod durable;
+pub(crate) mod linear;
+pub(crate) mod lives;
+pub(crate) mod operations;
+pub(crate) mod order;
+pub(crate) mod sessions;
+pub(crate) mod watches;
 pub mod work;
 
 #[cfg(test)]

@@ -7,14 +7,14 @@ use std::fmt;
 
 /// A request and its outcome.
 #[derive(Debug, Clone, Copy)]
-pub struct Operation<'a> {
+pub(crate) struct Operation<'a> {
     pub id: usize,
     pub client: usize,
     pub desktop: usize,
     pub action: &'a Action,
-    pub invoked_us: u64,
+    pub(crate) invoked_us: u64,
     /// `u64::MAX` if it was never answered.
-    pub completed_us: u64,
+    pub(crate) completed_us: u64,
     /// `None` if it was never answered, so that the outcome is unknown.
     pub outcome: Option<&'a Outcome>,
 }
@@ -22,31 +22,31 @@ pub struct Operation<'a> {
 impl<'a> Operation<'a> {
     /// Whether it was acknowledged as committed.
     #[must_use]
-    pub fn is_ordered(&self) -> bool {
+    pub(crate) fn is_ordered(&self) -> bool {
         matches!(self.outcome, Some(Outcome::Ordered { .. }))
     }
 
     /// Whether it was acknowledged with a warning.
     #[must_use]
-    pub fn is_kept(&self) -> bool {
+    pub(crate) fn is_kept(&self) -> bool {
         matches!(self.outcome, Some(Outcome::Kept { .. }))
     }
 
     /// Whether it is a write that certainly did not happen.
     #[must_use]
-    pub fn is_refused(&self) -> bool {
+    pub(crate) fn is_refused(&self) -> bool {
         matches!(self.outcome, Some(Outcome::Refused { .. }))
     }
 
     /// Whether it is a write with an unknown outcome.
     #[must_use]
-    pub fn is_unknown(&self) -> bool {
+    pub(crate) fn is_unknown(&self) -> bool {
         matches!(self.outcome, None | Some(Outcome::Unknown { .. }))
     }
 
     /// The version in its response.
     #[must_use]
-    pub fn version(&self) -> Option<&'a Version> {
+    pub(crate) fn version(&self) -> Option<&'a Version> {
         match self.outcome? {
             Outcome::Ordered { version } => version.as_ref(),
             Outcome::Found { version } => Some(version),
@@ -120,7 +120,7 @@ fn brief_outcome(outcome: &Outcome) -> String {
 
 /// An observation of one version of an object.
 #[derive(Debug, Clone)]
-pub struct Sighting<'a> {
+pub(crate) struct Sighting<'a> {
     pub name: &'a str,
     pub version: &'a Version,
     /// When the answer was complete.
@@ -134,24 +134,24 @@ pub struct Sighting<'a> {
 }
 
 /// The events that one watcher received, in order.
-pub type Stream<'a> = Vec<(u64, usize, &'a Told)>;
+pub(crate) type Stream<'a> = Vec<(u64, usize, &'a Told)>;
 
 /// A whole history.
 #[derive(Default)]
-pub struct Operations<'a> {
+pub(crate) struct Operations<'a> {
     /// In the order of their ids, which is that of their invocations.
     pub all: Vec<Operation<'a>>,
     /// In the order in which they were recorded.
-    pub sightings: Vec<Sighting<'a>>,
+    pub(crate) sightings: Vec<Sighting<'a>>,
     pub streams: BTreeMap<usize, Stream<'a>>,
     /// What each node held at the end, and when it was asked.
-    pub finals: Vec<(usize, u64, &'a BTreeMap<String, Version>)>,
+    pub(crate) finals: Vec<(usize, u64, &'a BTreeMap<String, Version>)>,
 }
 
 impl<'a> Operations<'a> {
     /// # Errors
     /// When the recording itself makes no sense: an answer to nothing, two answers.
-    pub fn of(history: &'a History) -> Result<Self, Violation> {
+    pub(crate) fn of(history: &'a History) -> Result<Self, Violation> {
         let mut this = Self::default();
         for entry in &history.entries {
             match entry {
@@ -176,13 +176,13 @@ impl<'a> Operations<'a> {
     }
 
     /// The writes of one object, in the order of their invocations.
-    pub fn writes<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s Operation<'a>> {
+    pub(crate) fn writes<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s Operation<'a>> {
         self.all.iter().filter(move |op| op.action.writes() && op.action.name() == Some(name))
     }
 
     /// The names of all objects that were written.
     #[must_use]
-    pub fn names(&self) -> BTreeSet<&'a str> {
+    pub(crate) fn names(&self) -> BTreeSet<&'a str> {
         self.all.iter().filter(|op| op.action.writes()).filter_map(|op| op.action.name()).collect()
     }
 

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// All three rules.
 #[must_use]
-pub fn check(operations: &Operations) -> Vec<Violation> {
+pub(crate) fn check(operations: &Operations) -> Vec<Violation> {
     let mut violations = real_time(operations);
     violations.extend(nothing_between(operations));
     violations

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// Per client and object, no response is older than the previous one. An object may vanish only if a client may have deleted it.
 #[must_use]
-pub fn check(operations: &Operations) -> Vec<Violation> {
+pub(crate) fn check(operations: &Operations) -> Vec<Violation> {
     let mut violations = Vec::new();
     // The newest revision of an object that a client was shown, and the operation that showed it.
     let mut shown: BTreeMap<(usize, &str), (u64, usize)> = BTreeMap::new();

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks every watcher's stream against all known changes.
 #[must_use]
-pub fn check(operations: &Operations) -> Vec<Violation> {
+pub(crate) fn check(operations: &Operations) -> Vec<Violation> {
     // What is known of all changes: (revision, name).
     let mut known: BTreeMap<(u64, &str), Option<usize>> = BTreeMap::new();
     for sighting in &operations.sightings {

@@ -19,7 +19,7 @@ pub struct Evidence {
     /// How many of its pods the Job says succeeded.
     pub succeeded: usize,
     /// The revision at which the Job first said that an index is completed.
-    pub completed_at: BTreeMap<usize, u64>,
+    pub(crate) completed_at: BTreeMap<usize, u64>,
     /// The index and creation revision of each of the Job's pods.
     pub born: BTreeMap<String, (usize, u64)>,
     /// When the containers of each at-most-once pod ran, by their own records.

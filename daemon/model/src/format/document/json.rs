@@ -5,11 +5,11 @@ use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, Seq
 use serde_json::{Map, Value};
 use std::fmt;
 
-pub fn read_one(bytes: &[u8]) -> serde_json::Result<Document> {
+pub(super) fn read_one(bytes: &[u8]) -> serde_json::Result<Document> {
     serde_json::from_slice(bytes).map(|Read(document)| document)
 }
 
-pub fn read_all(text: &str) -> Result<Vec<Document>, Error> {
+pub(super) fn read_all(text: &str) -> Result<Vec<Document>, Error> {
     let documents = serde_json::Deserializer::from_str(text).into_iter().zip(1..).map(|(read, document)| {
         let Read(mut read) = read.map_err(|error| Error { document, format: "JSON", why: explain(error) })?;
         simplify_numbers(&mut read.value);
@@ -18,7 +18,7 @@ pub fn read_all(text: &str) -> Result<Vec<Document>, Error> {
     documents.collect()
 }
 
-pub fn explain(error: serde_json::Error) -> String {
+pub(super) fn explain(error: serde_json::Error) -> String {
     let why = error.to_string();
     if why.starts_with("recursion limit") { too_deep() } else { why }
 }

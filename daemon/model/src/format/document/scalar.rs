@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
 /// An unquoted scalar without a tag.
-pub fn plain(text: &str) -> Result<Value, String> {
+pub(super) fn plain(text: &str) -> Result<Value, String> {
     Ok(match text {
         "" | "~" | "null" | "Null" | "NULL" => Value::Null,
         "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" | "true" | "True" | "TRUE" => true.into(),
@@ -25,12 +25,12 @@ pub fn plain(text: &str) -> Result<Value, String> {
 }
 
 /// Whether this is one of the words that are booleans in YAML 1.1 and text in YAML 1.2.
-pub fn is_word(text: &str) -> bool {
+pub(crate) fn is_word(text: &str) -> bool {
     text.len() <= 3 && plain(text).is_ok_and(|value| value.is_boolean())
 }
 
 /// A scalar with the tag `!!name`.
-pub fn tagged(name: &str, text: &str) -> Result<Value, String> {
+pub(super) fn tagged(name: &str, text: &str) -> Result<Value, String> {
     let fits: fn(&Value) -> bool = match name {
         "str" | "timestamp" | "merge" | "value" => return Ok(text.into()),
         "binary" => {
@@ -50,7 +50,7 @@ pub fn tagged(name: &str, text: &str) -> Result<Value, String> {
 }
 
 /// A map key as JSON has it.
-pub fn key(value: Value) -> Result<String, String> {
+pub(super) fn key(value: Value) -> Result<String, String> {
     match value {
         Value::String(text) => Ok(text),
         Value::Number(number) if number.is_f64() => {
@@ -62,7 +62,7 @@ pub fn key(value: Value) -> Result<String, String> {
 }
 
 /// Go writes a whole float without a fraction, so it passes for an integer.
-pub fn number(real: f64) -> Value {
+pub(super) fn number(real: f64) -> Value {
     if real.fract() == 0.0 && real.abs() < i64::MAX as f64 { (real as i64).into() } else { real.into() }
 }
 

@@ -16,7 +16,7 @@ const MAP_BYTES: usize = 640;
 const REPARSED_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq)]
-pub enum Source {
+pub(super) enum Source {
     /// kubectl ends the last line of a file, which shows in a block scalar.
     File,
     Body,
@@ -30,7 +30,7 @@ enum WordsAre {
 }
 
 /// The documents with these words as booleans, and what is needed to turn them back into text.
-pub fn read(text: &Text, source: Source) -> Result<Vec<(Document, Words)>, Error> {
+pub(super) fn read(text: &Text, source: Source) -> Result<Vec<(Document, Words)>, Error> {
     let (documents, has_words) = read_with(text, source, WordsAre::Booleans)?;
     // A second pass keeps track of the words through anchors and merge keys.
     let as_text = if has_words { read_with(text, source, WordsAre::Text)?.0 } else { Vec::new() };

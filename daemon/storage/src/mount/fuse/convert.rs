@@ -16,7 +16,7 @@ use std::time::{Duration, UNIX_EPOCH};
 /// How long the kernel may cache a directory's name and attributes. Those of files are never cached.
 const DIRECTORY_TTL: Duration = Duration::from_secs(1);
 
-pub fn errno(error: Error) -> Errno {
+pub(crate) fn errno(error: Error) -> Errno {
     match error {
         Error::NotFound => Errno::ENOENT,
         Error::Stale => Errno::ESTALE,
@@ -32,7 +32,7 @@ pub fn errno(error: Error) -> Errno {
     }
 }
 
-pub fn file_type(kind: Kind) -> FileType {
+pub(crate) fn file_type(kind: Kind) -> FileType {
     match kind {
         Kind::File => FileType::RegularFile,
         Kind::Directory => FileType::Directory,
@@ -43,7 +43,7 @@ pub fn file_type(kind: Kind) -> FileType {
 }
 
 /// As many of a directory's entries from `offset` on as fit the reply.
-pub fn page(listing: &[(Name, Ino, Kind)], offset: u64, mut reply: DirEntListBuilder) -> DirEntList {
+pub(crate) fn page(listing: &[(Name, Ino, Kind)], offset: u64, mut reply: DirEntListBuilder) -> DirEntList {
     for (index, (name, ino, kind)) in listing.iter().enumerate().skip(offset as usize) {
         if reply.add(index as u64 + 1, OsStr::from_bytes(name), INodeNo(*ino), file_type(*kind)).is_err() {
             break;
@@ -74,25 +74,25 @@ fn describe(Stat { inode, size, links }: Stat, mode: ReadMode) -> (Duration, Fil
     (if inode.is_directory() { DIRECTORY_TTL } else { Duration::ZERO }, attr)
 }
 
-pub fn entry(stat: Stat, mode: ReadMode) -> EntryResponse {
+pub(crate) fn entry(stat: Stat, mode: ReadMode) -> EntryResponse {
     let (ttl, attr) = describe(stat, mode);
     EntryResponse::new(ttl, ttl, attr, Generation(0))
 }
 
-pub fn attr(stat: Stat, mode: ReadMode) -> AttrResponse {
+pub(crate) fn attr(stat: Stat, mode: ReadMode) -> AttrResponse {
     let (ttl, attr) = describe(stat, mode);
     AttrResponse::new(ttl, attr)
 }
 
-pub fn name_of(name: &OsStr) -> Name {
+pub(crate) fn name_of(name: &OsStr) -> Name {
     Name::from(name.as_bytes())
 }
 
-pub fn new_inode(kind: Kind, mode: Mode, owner: Owner) -> Inode {
+pub(crate) fn new_inode(kind: Kind, mode: Mode, owner: Owner) -> Inode {
     Inode { uid: owner.uid, gid: owner.gid, ..Inode::new(new_ino(), kind, mode.bits(), now_ns()) }
 }
 
-pub fn attributes_of(changes: &SetAttr) -> Attributes {
+pub(crate) fn attributes_of(changes: &SetAttr) -> Attributes {
     let mtime_ns = changes.mtime.map(|time| match time {
         TimeOrNow::Now => now_ns(),
         TimeOrNow::SpecificTime(time) => Timestamp::try_from(time)
@@ -103,7 +103,7 @@ pub fn attributes_of(changes: &SetAttr) -> Attributes {
     Attributes { mode: changes.mode.map(|mode| mode.bits()), uid: changes.uid, gid: changes.gid, mtime_ns }
 }
 
-pub fn lock_mode(kind: LockType) -> LockMode {
+pub(crate) fn lock_mode(kind: LockType) -> LockMode {
     match kind {
         LockType::Read => LockMode::Shared,
         LockType::Write => LockMode::Exclusive,
@@ -111,7 +111,7 @@ pub fn lock_mode(kind: LockType) -> LockMode {
     }
 }
 
-pub fn lock_response(lock: Lock) -> LockResponse {
+pub(crate) fn lock_response(lock: Lock) -> LockResponse {
     let kind = if lock.mode == LockMode::Shared { LockType::Read } else { LockType::Write };
     LockResponse::new(lock.start, lock.end, kind, lock.pid)
 }

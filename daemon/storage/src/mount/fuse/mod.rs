@@ -47,14 +47,14 @@ struct FileSystem {
 }
 
 /// The kernel's connection to a mounted volume.
-pub struct Session {
+pub(super) struct Session {
     pub thread: BackgroundSession,
     served: Weak<()>,
 }
 
 impl Session {
     /// Mounts a file system, which must keep the token that `files` gets. Blocks. To be called within a tokio runtime.
-    pub fn start<F: AsyncFilesystem>(
+    pub(super) fn start<F: AsyncFilesystem>(
         source: String,
         option: Option<MountOption>,
         point: &Path,
@@ -77,13 +77,13 @@ impl Session {
     }
 
     /// Whether the volume is unmounted everywhere, also in containers.
-    pub fn has_ended(&self) -> bool {
+    pub(super) fn has_ended(&self) -> bool {
         self.served.strong_count() == 0
     }
 }
 
 /// Blocks. To be called within a tokio runtime.
-pub fn mount(volume: Arc<Volume>, abandoned: Abandoned, point: &Path) -> io::Result<Session> {
+pub(super) fn mount(volume: Arc<Volume>, abandoned: Abandoned, point: &Path) -> io::Result<Session> {
     let locks = Arc::new(Locks::new(volume.clone()));
     let session = Session::start(volume.client.source(), None, point, |served| FileSystem {
         volume,

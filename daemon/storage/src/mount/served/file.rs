@@ -22,7 +22,7 @@ const MAX_CHUNKS: usize = 16;
 /// Dropping the last clone cancels the fetch.
 type Chunk = Shared<RemoteHandle<Result<Arc<Vec<u8>>, Failure>>>;
 
-pub struct OpenFile<S> {
+pub(super) struct OpenFile<S> {
     source: Arc<S>,
     pub path: ByteBuf,
     attributes: Attributes,
@@ -38,12 +38,17 @@ struct Window {
 }
 
 impl<S: Ask + Send + 'static> OpenFile<S> {
-    pub fn new(source: Arc<S>, path: ByteBuf, attributes: Attributes, local: Option<LocalFile>) -> Self {
+    pub(super) fn new(
+        source: Arc<S>,
+        path: ByteBuf,
+        attributes: Attributes,
+        local: Option<LocalFile>,
+    ) -> Self {
         Self { source, path, attributes, local, window: Mutex::default() }
     }
 
     /// Fewer bytes come only at the end of the file.
-    pub async fn read(&self, mut offset: u64, size: u32) -> Result<Vec<u8>, Failure> {
+    pub(super) async fn read(&self, mut offset: u64, size: u32) -> Result<Vec<u8>, Failure> {
         if let Some(bytes) = self.local.as_ref().and_then(|local| local.read(offset, size)) {
             return Ok(bytes);
         }

@@ -66,7 +66,7 @@ struct FileSystem {
 }
 
 /// Blocks. To be called within a tokio runtime.
-pub fn mount(volume: Arc<Volume>, point: &Path) -> io::Result<Session> {
+pub(crate) fn mount(volume: Arc<Volume>, point: &Path) -> io::Result<Session> {
     let source = volume.client.source();
     let root = Node {
         path: ByteBuf::new(),

@@ -17,7 +17,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 /// on who reads: passthrough reads with root's rights.
 const FILE_SYSTEMS: [u32; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x2fc1_2fc1, 0x0102_1994];
 
-pub struct LocalFile {
+pub(super) struct LocalFile {
     pub file: File,
     stamp: Stamp,
 }
@@ -40,7 +40,7 @@ impl Stamp {
 
 impl LocalFile {
     /// `None` if the file must be read through its source, which then also reports any error.
-    pub async fn request(source: &impl Ask, path: &[u8], attributes: &Attributes) -> Option<Self> {
+    pub(super) async fn request(source: &impl Ask, path: &[u8], attributes: &Attributes) -> Option<Self> {
         let to = Mailbox { id: rand::random(), secret: rand::random() };
         let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(to.name()).ok()?).ok()?;
         let version = attributes.version;
@@ -62,12 +62,12 @@ impl LocalFile {
         (is_readable && is_local).then_some(Self { stamp: Stamp::of(&file)?, file })
     }
 
-    pub fn has_changed(&self) -> bool {
+    pub(super) fn has_changed(&self) -> bool {
         Stamp::of(&self.file).is_none_or(|now| now != self.stamp)
     }
 
     /// `None` if the file has changed or cannot be read.
-    pub fn read(&self, offset: u64, size: u32) -> Option<Vec<u8>> {
+    pub(super) fn read(&self, offset: u64, size: u32) -> Option<Vec<u8>> {
         let mut bytes = vec![0; self.stamp.size.saturating_sub(offset).min(size.into()) as usize];
         (read_at(&self.file, &mut bytes, offset).ok()? == bytes.len() && !self.has_changed()).then_some(bytes)
     }

@@ -10,7 +10,7 @@ mod file;
 mod fuse;
 mod local;
 
-pub use fuse::mount;
+pub(super) use fuse::mount;
 
 use super::client::Client;
 use super::protocol::{Notice, Query};
@@ -33,7 +33,7 @@ const REPORT_AFTER: Duration = Duration::from_secs(5);
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 
 /// Keeps the pod's shared volumes from committing anything more.
-pub type Block = Box<dyn Fn(Error) -> BoxFuture<'static, ()> + Send + Sync>;
+pub(super) type Block = Box<dyn Fn(Error) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// A file in passthrough mode.
 struct Passed {
@@ -42,7 +42,7 @@ struct Passed {
     backing: BackingId,
 }
 
-pub struct Volume {
+pub(super) struct Volume {
     pub client: Arc<Client>,
     /// Set for a task. A server or a notebook goes on after a read error.
     block: Option<Block>,
@@ -51,12 +51,12 @@ pub struct Volume {
 }
 
 impl Volume {
-    pub fn new(client: Client, block: Option<Block>) -> Arc<Self> {
+    pub(super) fn new(client: Client, block: Option<Block>) -> Arc<Self> {
         Arc::new(Self { client: client.into(), block, reported: Mutex::default(), passed: Mutex::default() })
     }
 
     /// At the pod's end: fails if one of its reads has, or if a file has changed that the kernel has read for it.
-    pub fn check_intact(&self) -> Result<(), Error> {
+    pub(crate) fn check_intact(&self) -> Result<(), Error> {
         if let Some(file) = locked(&self.passed).values().find(|file| file.local.has_changed()) {
             self.client.fail(Error::Invalid(unreadable(&file.path, &Failure::Changed)));
         }

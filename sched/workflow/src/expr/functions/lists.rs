@@ -68,7 +68,7 @@ functions! { env;
     };
 }
 
-pub fn flatten(list: List) -> List {
+pub(super) fn flatten(list: List) -> List {
     fn collect(list: List, flat: &mut List) {
         for element in list {
             match element {

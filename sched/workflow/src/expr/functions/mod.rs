@@ -7,7 +7,7 @@
 /// the [`Env`] for the results.
 macro_rules! functions {
     ($env:ident; $($($name:literal)|+ ($($parameter:ident: $type:ty),*) => $result:expr;)*) => {
-        pub const FUNCTIONS: &[super::Function] = &[$(super::Function {
+        pub(super) const FUNCTIONS: &[super::Function] = &[$(super::Function {
             names: &[$($name),+],
             parameters: &[$(super::Parameter::of::<$type>(stringify!($parameter))),*],
             body: |$env, arguments| {
@@ -66,7 +66,7 @@ const LEFT_OUT: [(&str, &str); 3] = [
     ),
 ];
 
-pub struct Function {
+pub(super) struct Function {
     names: &'static [&'static str],
     parameters: &'static [Parameter],
     body: fn(&Env, &mut Arguments) -> Result<Value>,
@@ -82,7 +82,7 @@ pub fn signatures() -> impl Iterator<Item = String> {
     all().map(Callee::signature)
 }
 
-pub fn find(name: &str) -> Result<Callee> {
+pub(super) fn find(name: &str) -> Result<Callee> {
     static BY_NAME: LazyLock<BTreeMap<&str, Callee>> =
         LazyLock::new(|| all().map(|callee| (callee.name, callee)).collect());
     BY_NAME.get(name).copied().ok_or_else(|| {
@@ -97,12 +97,12 @@ pub fn find(name: &str) -> Result<Callee> {
 
 impl Callee {
     /// The `#` names that the argument at a position can use.
-    pub fn locals(self, position: usize) -> &'static [&'static str] {
+    pub(crate) fn locals(self, position: usize) -> &'static [&'static str] {
         self.parameter(position).map_or(&[], |parameter| parameter.kind.locals)
     }
 
     /// Checks the number of arguments, and the types of those that are literals.
-    pub fn check(self, arguments: &[Expr]) -> Result<()> {
+    pub(super) fn check(self, arguments: &[Expr]) -> Result<()> {
         self.check_count(arguments.len())?;
         for (position, argument) in arguments.iter().enumerate() {
             let given = self.parameter(position).zip(argument.literal());
@@ -123,7 +123,12 @@ impl Callee {
     }
 
     /// `receiver` is a first argument that is already evaluated.
-    pub fn call(self, evaluator: &Evaluator, receiver: Option<Value>, arguments: &[Expr]) -> Result<Value> {
+    pub(super) fn call(
+        self,
+        evaluator: &Evaluator,
+        receiver: Option<Value>,
+        arguments: &[Expr],
+    ) -> Result<Value> {
         self.check_count(usize::from(receiver.is_some()) + arguments.len())?;
         (self.function.body)(evaluator.env, &mut Arguments::new(self, evaluator, receiver, arguments))
     }

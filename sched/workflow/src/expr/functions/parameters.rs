@@ -7,29 +7,29 @@ use crate::expr::value::{List, Map, Value};
 use crate::expr::variables::Form;
 use std::fmt;
 
-pub struct Parameter {
+pub(super) struct Parameter {
     pub name: &'static str,
     pub kind: Kind,
     pub count: Count,
 }
 
-pub struct Kind {
+pub(super) struct Kind {
     name: &'static str,
     /// Gives a value back if it cannot be an argument of this kind.
     pub refuses: fn(Value) -> Option<Value>,
     /// The `#` names of a predicate.
-    pub locals: &'static [&'static str],
+    pub(crate) locals: &'static [&'static str],
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub enum Count {
+pub(super) enum Count {
     One,
     Optional,
     Rest,
 }
 
 impl Parameter {
-    pub const fn of<'a, T: Argument<'a>>(name: &'static str) -> Self {
+    pub(super) const fn of<'a, T: Argument<'a>>(name: &'static str) -> Self {
         Self { name, kind: T::KIND, count: T::COUNT }
     }
 }
@@ -45,7 +45,7 @@ impl fmt::Display for Parameter {
 }
 
 /// The arguments of one call, which are evaluated as they are taken.
-pub struct Arguments<'a> {
+pub(super) struct Arguments<'a> {
     callee: Callee,
     evaluator: &'a Evaluator<'a>,
     receiver: Option<Value>,
@@ -54,7 +54,7 @@ pub struct Arguments<'a> {
 }
 
 impl<'a> Arguments<'a> {
-    pub fn new(
+    pub(super) fn new(
         callee: Callee,
         evaluator: &'a Evaluator<'a>,
         receiver: Option<Value>,
@@ -69,7 +69,7 @@ impl<'a> Arguments<'a> {
     }
 }
 
-pub trait Argument<'a>: Sized {
+pub(super) trait Argument<'a>: Sized {
     const KIND: Kind;
     const COUNT: Count = Count::One;
 
@@ -77,7 +77,7 @@ pub trait Argument<'a>: Sized {
 }
 
 /// A type that one value is converted to.
-pub trait Typed: Sized {
+pub(crate) trait Typed: Sized {
     const NAME: &'static str;
     const FORM: Form = Form::Whole;
 
@@ -108,10 +108,10 @@ impl<'a, T: Argument<'a>> Argument<'a> for Option<T> {
 }
 
 /// All remaining arguments.
-pub struct Rest<T>(pub Vec<T>);
+pub(super) struct Rest<T>(pub Vec<T>);
 
 impl<T> Rest<T> {
-    pub fn after(self, first: T) -> impl Iterator<Item = T> {
+    pub(super) fn after(self, first: T) -> impl Iterator<Item = T> {
         std::iter::once(first).chain(self.0)
     }
 }
@@ -126,13 +126,13 @@ impl<'a, T: Argument<'a>> Argument<'a> for Rest<T> {
 }
 
 /// An argument that is evaluated for each element of a list, with the first `NAMES` of `#`, `#index`, `#acc`.
-pub struct Predicate<'a, const NAMES: usize = 2> {
+pub(crate) struct Predicate<'a, const NAMES: usize = 2> {
     evaluator: &'a Evaluator<'a>,
     body: &'a Expr,
 }
 
 impl<const NAMES: usize> Predicate<'_, NAMES> {
-    pub fn apply(&self, bound: [Value; NAMES]) -> Result<Value> {
+    pub(super) fn apply(&self, bound: [Value; NAMES]) -> Result<Value> {
         self.evaluator.eval_with(self.body, bound)
     }
 }

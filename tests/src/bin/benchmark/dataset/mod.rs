@@ -26,7 +26,7 @@ const VINE_PORT: u16 = 9123;
 
 /// Runs a checksum over files that start on one test node. Each round has a new cluster.
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -90,7 +90,7 @@ enum Part {
 
 type Measure = fn(&Bench, &Arguments) -> Result<Vec<Figures>>;
 
-pub fn main(arguments: Arguments) -> Result<()> {
+pub(crate) fn main(arguments: Arguments) -> Result<()> {
     let Arguments { binary, rounds, parts, .. } = &arguments;
     for part in if parts.is_empty() { Part::value_variants() } else { parts } {
         let (nodes, measure): (usize, Measure) = match part {

@@ -13,7 +13,7 @@ const PORT: u16 = 7443;
 const TOKEN: &str = "load";
 
 /// Starts one on this desktop, before the member of `etcd` that is there.
-pub fn start(desktop: &Desktop, binary: &Path, etcd: &Etcd) -> Result<Running> {
+pub(super) fn start(desktop: &Desktop, binary: &Path, etcd: &Etcd) -> Result<Running> {
     desktop.start(&format!(
         "mkdir '{dir}' && cd '{dir}' && echo {TOKEN},load,load,system:masters > tokens && openssl genrsa -out key && \
          exec '{}' --etcd-servers {} --secure-port {PORT} --advertise-address {} --cert-dir . \
@@ -26,7 +26,7 @@ pub fn start(desktop: &Desktop, binary: &Path, etcd: &Etcd) -> Result<Running> {
     ))
 }
 
-pub async fn side(bench: &Bench, desktop: &Desktop, etcd: &Etcd) -> Result<Side> {
+pub(super) async fn side(bench: &Bench, desktop: &Desktop, etcd: &Etcd) -> Result<Side> {
     let mut config =
         Config::new(format!("https://{}:{PORT}", desktop.address()).parse().context("an address")?);
     // Its certificate is one that it made up for itself.

@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 /// A group of etcd members: one on each desktop, on the same disk as its daemon.
-pub struct Etcd {
+pub(super) struct Etcd {
     name: &'static str,
     scheme: &'static str,
     options: &'static str,
@@ -29,13 +29,13 @@ pub struct Etcd {
 }
 
 /// As it is by default, and as it is deployed for Kubernetes: with TLS on both ports, as gaggle has it.
-pub const ETCDS: [Etcd; 2] = [
+pub(super) const ETCDS: [Etcd; 2] = [
     Etcd { name: "etcd", scheme: "http", options: "", port: 2379 },
     Etcd { name: "etcd+tls", scheme: "https", options: "--auto-tls --peer-auto-tls", port: 2389 },
 ];
 
 impl Etcd {
-    pub fn client(&self, desktop: &Desktop) -> String {
+    pub(super) fn client(&self, desktop: &Desktop) -> String {
         format!("{}://{}:{}", self.scheme, desktop.address(), self.port)
     }
 
@@ -43,7 +43,7 @@ impl Etcd {
         format!("{}://{}:{}", self.scheme, desktop.address(), self.port + 1)
     }
 
-    pub fn start(&self, bench: &Bench, binary: &std::path::Path) -> Result<Vec<Running>> {
+    pub(super) fn start(&self, bench: &Bench, binary: &std::path::Path) -> Result<Vec<Running>> {
         let one = |desktop: &Desktop| format!("{}={}", desktop.name(), self.peer(desktop));
         let all: Vec<String> = bench.desktops().iter().map(one).collect();
         let members = bench.desktops().iter().map(|desktop| {
@@ -62,7 +62,7 @@ impl Etcd {
         members.collect()
     }
 
-    pub fn pids(&self, bench: &Bench) -> Vec<u32> {
+    pub(super) fn pids(&self, bench: &Bench) -> Vec<u32> {
         processes(bench, "etcd", &format!(":{}", self.port))
     }
 
@@ -79,7 +79,7 @@ impl Etcd {
     }
 
     /// Has the member on this desktop lead: asking a leader is faster than asking another, so chance must not decide it.
-    pub async fn lead_from(&self, bench: &Bench, leader: &Desktop) -> Result<()> {
+    pub(super) async fn lead_from(&self, bench: &Bench, leader: &Desktop) -> Result<()> {
         let hand_over = async || {
             let status = self.maintain(leader, "status", json!({})).await?;
             let wanted = status.pointer("/header/member_id").context("a member without an id")?;
@@ -96,7 +96,7 @@ impl Etcd {
     }
 
     /// Through its gateway, which makes a call of gRPC of each request.
-    pub fn by_json(&self, bench: &Bench, desktop: &Desktop) -> Result<Side> {
+    pub(super) fn by_json(&self, bench: &Bench, desktop: &Desktop) -> Result<Side> {
         let client = Client::try_from(self.config(desktop)?)?;
         Ok(Side::new(&format!("{}, JSON", self.name), self.pids(bench), async move |name| {
             let base64 = |text: &str| base64::engine::general_purpose::STANDARD.encode(text);
@@ -107,7 +107,7 @@ impl Etcd {
     }
 
     /// All calls over one connection, as etcd's own client makes them.
-    pub async fn by_grpc(&self, bench: &Bench, desktop: &Desktop) -> Result<Side> {
+    pub(super) async fn by_grpc(&self, bench: &Bench, desktop: &Desktop) -> Result<Side> {
         let address = IpAddr::from(desktop.address());
         let stream = TcpStream::connect((address, self.port)).await?;
         stream.set_nodelay(true)?;

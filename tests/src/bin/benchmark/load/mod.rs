@@ -19,7 +19,7 @@ const DESKTOPS: usize = 3;
 
 /// Measures what the API of three desktops bears, beside a group of three etcd members on the same desktops.
 #[derive(Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The gaggle binary; by default the one built beside this program.
     #[arg(long)]
     binary: Option<PathBuf>,
@@ -37,7 +37,7 @@ pub struct Arguments {
     follower: bool,
 }
 
-pub fn main(arguments: Arguments) -> ExitCode {
+pub(crate) fn main(arguments: Arguments) -> ExitCode {
     match run(&arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -16,7 +16,7 @@ const WATCHERS: usize = 500;
 const CHANGES: usize = 20;
 
 /// Many pods that no desktop takes, and how long it takes to list them.
-pub async fn lists(client: &Client) -> Result<()> {
+pub(super) async fn lists(client: &Client) -> Result<()> {
     let began = Instant::now();
     let makers = (0..CLIENTS).map(async |maker| {
         for number in (maker..PODS).step_by(CLIENTS) {
@@ -48,7 +48,7 @@ pub async fn lists(client: &Client) -> Result<()> {
 }
 
 /// How long after a write has been acknowledged all watchers have heard of it.
-pub async fn watchers(client: &Client, writer: &Side) -> Result<()> {
+pub(super) async fn watchers(client: &Client, writer: &Side) -> Result<()> {
     let list: Value = client.request(Request::get(format!("{MAPS}?limit=1")).body(Vec::new())?).await?;
     let revision = list["metadata"]["resourceVersion"].as_str().context("a list without a revision")?;
     let path = format!("{MAPS}?watch=true&resourceVersion={revision}&timeoutSeconds=600");

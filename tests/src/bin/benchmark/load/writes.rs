@@ -13,19 +13,19 @@ use std::time::{Duration, Instant};
 const ROUNDS: usize = 5;
 /// How long each side writes in a round, and by how many clients at once.
 const WRITES_FOR: Duration = Duration::from_secs(4);
-pub const CLIENTS: usize = 32;
+pub(super) const CLIENTS: usize = 32;
 /// Writes of one client alone, of each side in a round: of fewer, one percent is a reading or two.
 const SINGLE_WRITES: usize = 1000;
 /// What an object holds beside its name.
 const CONTENT_BYTES: usize = 700;
-pub const MAPS: &str = "/api/v1/namespaces/default/configmaps";
-pub const IN_TIME: Duration = Duration::from_secs(60);
+pub(super) const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+pub(super) const IN_TIME: Duration = Duration::from_secs(60);
 
 /// Makes the object of this name, and returns when that is acknowledged.
 type Put = dyn Fn(String) -> LocalBoxFuture<'static, Result<()>>;
 
 /// Somewhere to write to.
-pub struct Side {
+pub(super) struct Side {
     name: String,
     put: Box<Put>,
     /// The processes that serve it.
@@ -40,7 +40,7 @@ struct Rate {
 }
 
 impl Side {
-    pub fn new(name: &str, pids: Vec<u32>, put: impl AsyncFn(&str) -> Result<()> + 'static) -> Self {
+    pub(super) fn new(name: &str, pids: Vec<u32>, put: impl AsyncFn(&str) -> Result<()> + 'static) -> Self {
         let put = Rc::new(put);
         let put: Box<Put> = Box::new(move |name| {
             let put = put.clone();
@@ -50,14 +50,14 @@ impl Side {
     }
 
     /// One that speaks Kubernetes' API.
-    pub fn kubernetes(name: &str, pids: Vec<u32>, client: Client) -> Self {
+    pub(super) fn kubernetes(name: &str, pids: Vec<u32>, client: Client) -> Self {
         Self::new(name, pids, async move |name| {
             client.request::<Value>(post(MAPS, &object(name))?).await?;
             Ok(())
         })
     }
 
-    pub async fn write(&self, name: &str) -> Result<()> {
+    pub(super) async fn write(&self, name: &str) -> Result<()> {
         (self.put)(name.to_owned()).await
     }
 
@@ -102,22 +102,22 @@ impl Side {
     }
 }
 
-pub fn object(name: &str) -> Value {
+pub(super) fn object(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"v": "x".repeat(CONTENT_BYTES)}})
 }
 
-pub fn post(path: &str, body: &Value) -> Result<Request<Vec<u8>>> {
+pub(super) fn post(path: &str, body: &Value) -> Result<Request<Vec<u8>>> {
     let request = Request::post(path).header("content-type", "application/json");
     Ok(request.body(serde_json::to_vec(body)?)?)
 }
 
-pub fn at(times: &mut [f64], percent: usize) -> f64 {
+pub(super) fn at(times: &mut [f64], percent: usize) -> f64 {
     times.sort_by(f64::total_cmp);
     times[(times.len() * percent / 100).min(times.len() - 1)]
 }
 
 /// Of all desktops, those of this command that were given this argument, or part of one.
-pub fn processes(bench: &Bench, command: &str, argument: &str) -> Vec<u32> {
+pub(super) fn processes(bench: &Bench, command: &str, argument: &str) -> Vec<u32> {
     let all = bench.desktops().iter().flat_map(Desktop::processes);
     let of =
         |pid: &u32, file: &str| std::fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
@@ -125,7 +125,7 @@ pub fn processes(bench: &Bench, command: &str, argument: &str) -> Vec<u32> {
 }
 
 /// Tries until what has just been started answers.
-pub async fn when_up<T>(name: &str, attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
+pub(super) async fn when_up<T>(name: &str, attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
     let began = Instant::now();
     loop {
         match attempt().await {
@@ -136,7 +136,7 @@ pub async fn when_up<T>(name: &str, attempt: impl AsyncFn() -> Result<T>) -> Res
 }
 
 /// Prints what each side bears, and the first one's figures as ratios to those of the others.
-pub async fn compare(sides: &[Side]) -> Result<()> {
+pub(super) async fn compare(sides: &[Side]) -> Result<()> {
     let none = || vec![Vec::new(); sides.len()];
     let (mut rates, mut costs, mut times) = (none(), none(), none());
     for round in 0..ROUNDS {

@@ -61,7 +61,7 @@ for shell in dash bash; do
 done
 "#;
 
-pub fn batches_give_each_task_its_own_result(bench: &Bench) -> Result<()> {
+pub(crate) fn batches_give_each_task_its_own_result(bench: &Bench) -> Result<()> {
     run(
         bench.desktop(1),
         &[("same", SAME_RESULTS), ("ends", OWN_ENDS), ("later", DETACHED), ("shells", SHELLS)],

@@ -5,7 +5,7 @@ use anyhow::Result;
 use gaggle_lab::bench::{Bench, Desktop};
 
 /// `map` is quick to type and lets many tasks run at once. `start` and `interrupt` are for a run in the background.
-pub const FUNCTIONS: &str = r#"
+pub(crate) const FUNCTIONS: &str = r#"
 map() { gaggle map --image "${image:-busybox}" --cpu 100m "$@"; }
 start() { : > ~/said; env --default-signal=INT gaggle map --image "${image:-busybox}" "$@" > ~/said 2>&1 & run=$!; }
 ends() { code=0; wait $run || code=$?; cat ~/said; [ $code = $1 ]; }
@@ -172,18 +172,18 @@ gaggle workflow terminate $first $second
 "#;
 
 /// Prepares the node for scripts of `gaggle map`, and returns their first lines.
-pub fn prelude(node: &Desktop) -> Result<String> {
+pub(crate) fn prelude(node: &Desktop) -> Result<String> {
     node.make_kubeconfig()?;
     Ok(format!("export DOCKER_HOST='unix://{}'{FUNCTIONS}", node.engine_socket().display()))
 }
 
-pub fn run(node: &Desktop, named: &[(&str, &str)]) -> Result<()> {
+pub(crate) fn run(node: &Desktop, named: &[(&str, &str)]) -> Result<()> {
     let prelude = prelude(node)?;
     let texts: Vec<_> = named.iter().map(|(name, text)| (*name, format!("{prelude}{text}"))).collect();
     scripts(node, &texts.iter().map(|(name, text)| (*name, text.as_str())).collect::<Vec<_>>())
 }
 
-pub fn results_are_what_their_keys_say(bench: &Bench) -> Result<()> {
+pub(crate) fn results_are_what_their_keys_say(bench: &Bench) -> Result<()> {
     let named = [
         ("directories", DIRECTORIES),
         ("clashes", super::output::CLASHES),
@@ -197,7 +197,7 @@ pub fn results_are_what_their_keys_say(bench: &Bench) -> Result<()> {
     run(bench.desktop(1), &named)
 }
 
-pub fn runs_have_an_environment_and_can_be_controlled(bench: &Bench) -> Result<()> {
+pub(crate) fn runs_have_an_environment_and_can_be_controlled(bench: &Bench) -> Result<()> {
     let site = bench.desktop(2).start(SITE)?;
     site.wait_for("ready", gaggle_lab::testing::kube::SOON)?;
     run(

@@ -4,7 +4,7 @@ use super::cases::run;
 use gaggle_lab::bench::on_bench;
 
 /// `$how` has further options.
-pub const LOCAL: &str = r#"
+pub(super) const LOCAL: &str = r#"
 mkdir -p bam fq scan1/sub/empty scan2 index; echo bam | tee bam/{a,b}.bam; echo 1 > bam/a.bam.bai; echo 2 > bam/b.bai
 run() { map $how -o out --companion .bai "$@" bam/*.bam -- sh -c 'cd ${1%/*}; ls | xargs; cat *.bai' sh {input}; }
 ok run; says '2 files: 2 done'; [ "$(xargs < out/a.bam)" = 'a.bam a.bam.bai 1' ]; [ "$(xargs < out/b.bam)" = 'b.bai b.bam 2' ]
@@ -28,7 +28,7 @@ echo new > scan2/new; ok run; says '1 done, 1 up to date'; grep ./new out/scan2
 "#;
 
 /// `store` copies the directory `files` to the volume `stock`.
-pub const IN_VOLUME: &str = r#"
+pub(super) const IN_VOLUME: &str = r#"
 mkdir -p files/{fq,ref/index}; cd files; echo one > fq/a_R1.fq; echo two > fq/a_R2.fq; echo i > fq/a_R1.fq.fai; echo ref > ref/index/x; cd ..; store
 run() { map -o out "$@" 'stock:fq/*_R1.fq' -- sh -c 'cat $1 ${1%1.fq}2.fq' sh {input}; }
 ok run; never_says Warning; echo new > files/fq/new; store; ok run; says '1 up to date'; never_says Warning

@@ -74,7 +74,7 @@ touch gate/open; ok map "${slow[@]}"; says '1 done, 1 up to date'
 "${user[@]}" rm -r $private; ok map "${slow[@]}"; says '2 up to date'; is_gone
 "#;
 
-pub fn a_private_node_runs_beside_the_clusters(bench: &Bench) -> Result<()> {
+pub(crate) fn a_private_node_runs_beside_the_clusters(bench: &Bench) -> Result<()> {
     run(bench.desktop(1), &[("local", &format!("{FUNCTIONS}{BESIDE}"))])
 }
 

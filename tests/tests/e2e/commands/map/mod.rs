@@ -1,16 +1,16 @@
 //! `gaggle map` on generated files.
 
-pub mod batch;
-pub mod cases;
+pub(crate) mod batch;
+pub(crate) mod cases;
 mod faults;
 mod in_place;
 mod inputs;
 mod kubernetes;
-pub mod local;
-pub mod model;
+pub(crate) mod local;
+pub(crate) mod model;
 mod output;
-pub mod overnight;
-pub mod packages;
+pub(crate) mod overnight;
+pub(crate) mod packages;
 mod pipeline;
 mod root;
 mod software;
@@ -155,7 +155,7 @@ fn prepare(bench: &Bench) -> Result<()> {
     script(bench.desktop(1), "", &format!("cp '{}' tool-2.tar", image("2")?.display())).map(drop)
 }
 
-pub fn map_runs_only_what_failed_or_changed(bench: &Bench) -> Result<()> {
+pub(crate) fn map_runs_only_what_failed_or_changed(bench: &Bench) -> Result<()> {
     prepare(bench)?;
     scripts(
         bench.desktop(1),

@@ -64,7 +64,7 @@ const EDITS: [&str; 15] = [
 ];
 
 /// Every edit comes once in each pass, a few to a round. `cluster` defines the functions of [`ON_GAGGLE`].
-pub fn script(cluster: &str, seed: u64, passes: usize, per_round: usize) -> String {
+pub(crate) fn script(cluster: &str, seed: u64, passes: usize, per_round: usize) -> String {
     let mut random = StdRng::seed_from_u64(seed);
     let mut script = format!("export LC_ALL=C; seed={seed}{cluster}{SETUP}");
     for _ in 0..passes {
@@ -85,7 +85,7 @@ fn edit_at_random(bench: &Bench, seed: u64, passes: usize, per_round: usize) -> 
     run(bench.desktop(1), &[(&format!("model-{seed}"), &script)]).with_context(|| format!("seed {seed}"))
 }
 
-pub fn random_edits_end_as_a_run_from_nothing(bench: &Bench) -> Result<()> {
+pub(crate) fn random_edits_end_as_a_run_from_nothing(bench: &Bench) -> Result<()> {
     edit_at_random(bench, 1, 1, 3)
 }
 

@@ -3,7 +3,7 @@
 use super::cases::run;
 use gaggle_lab::bench::on_bench;
 
-pub const CLASHES: &str = r#"
+pub(super) const CLASHES: &str = r#"
 mkdir 2011 2012 raw; seq 3 > 2011/a; seq 5 > 2012/a; echo 'the only copy' > raw/a
 count() { out=$1; shift; map -o $out "$@" -- sh -c 'wc -l < {input}'; }
 exits 2 count raw 2011/a; says 'raw/a (not a known result)'; never_says upload; is 'the only copy' raw/a
@@ -18,7 +18,7 @@ is edited out/.replaced/*/a; is notes logs/.replaced/*/a.log; is mine out/reduce
 XDG_CACHE_HOME=$PWD/lost ok map -o out 2011/a -- tail -n 1 {input}; never_says moved
 "#;
 
-pub const OUTDATED: &str = r#"
+pub(super) const OUTDATED: &str = r#"
 mkdir -p data/day1 mc; echo 1 > data/day1/a; echo 2 > data/day1/bad; echo 3 > mc/z
 line='grep [0-9] {input} > {output}.txt'
 run() { map -o out "$@" data/*/* -- sh -c "$line"; }
@@ -34,7 +34,7 @@ mkdir moved; mv data mc out moved; cd moved; echo 1 > data/day1/a; mv data/day2/
 ok run; says 'moved to out/.outdated' day2/c.csv; has day1/a.csv day2/d.csv
 "#;
 
-pub const PIPES: &str = r#"
+pub(super) const PIPES: &str = r#"
 seq 100000 | gzip > a.gz; head -c 100000 a.gz > b.gz
 exits 1 map -o counts ?.gz -- sh -c 'gunzip -c {input} | wc -l'
 says 'FAILED b.gz' 'gunzip failed in a pipe' 'set +o pipefail'; [ "$(ls counts)" = a.gz ]; is 100000 counts/a.gz

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// Runs a script in two directories, with `$batch` empty and set. It is in the keys, so the two share no result.
 /// `report EXPRESSION` asserts something about the tasks `t` of the report `r`.
-pub fn with_and_without_batches(script: &str) -> String {
+pub(crate) fn with_and_without_batches(script: &str) -> String {
     format!(
         r#"
 report() {{ python3 -c "import json; r = json.load(open('report.json')); t = r['tasks']; assert $1, r"; }}
@@ -19,7 +19,7 @@ cd ..; done
 }
 
 /// Task 1 loses a process to the OOM killer, task 2 leaves a link, and task 3 needs shared memory.
-pub const WHOLE: &str = r#"
+pub(crate) const WHOLE: &str = r#"
 line='case {n} in 1) tail /dev/zero | gzip > {output};; 2) echo 2 > /dev/shm/r; ln -s /dev/shm/r {output};;
     3) dd if=/dev/zero of=/dev/shm/x bs=1M count=70 && echo $GAGGLE_CPUS > {output};; esac'
 run() { map -o out $batch -m 128m "$@" --param n=1..3 -- sh -c "$line"; }
@@ -36,7 +36,7 @@ says 'n=1 succeeded, but lost a process'; is 1 out/n-1
 "#;
 
 /// A dataset gains a day with a corrupt file.
-pub const DATASET: &str = r#"
+pub(crate) const DATASET: &str = r#"
 mkdir -p data/day1 data/day2; echo 1 > 'data/day1/a b'; echo 2 > data/day1/c
 echo 'echo reading; grep "[0-9]" "$1" > "$2.n" || { echo corrupt >&2; exit 4; }; echo index > "$2.i"' > count.sh
 run() { map -o out $batch --include count.sh --reduce 'xargs cat < {inputs-file:.n}' "$@" data/*/* -- sh -c 'sh count.sh {input} {output}'; }
@@ -65,7 +65,7 @@ exits 1 map -o out --reduce 'wc -l < {inputs}' reduced -- cat {input}; says 'and
 ok map -o out --reduce 'wc -l < {inputs} > {output}.n' reduced -- cat {input}; says '1 up to date'; is own out/reduced; is 1 out/reduced.n
 "#;
 
-pub const SHELL: &str = r#"
+pub(crate) const SHELL: &str = r#"
 echo one > 1; echo two > 2; echo calib > extra; echo key > key
 exits 7 map -o out --include extra --secret key -e V=set --shell ./2 1 2 -- wc {input} \
     <<< 'echo $V $(cat "$input" extra /run/secrets/key); echo result > "$output" && exit 7; exit'
@@ -74,7 +74,7 @@ says 'set two calib key' 'wc /gaggle/inputs/'; [ ! -e out/2 ]; soon no lists pod
 
 /// Every task fails on the node `$faulty`. Each node has one place, and the other holds its first task until three have failed.
 /// `put_input` copies a file to the inputs in the volume.
-pub const FAULTY: &str = r#"
+pub(crate) const FAULTY: &str = r#"
 cpus=$(kubectl get node $faulty -o 'jsonpath={.status.allocatable.cpu}'); gate=go$RANDOM$RANDOM
 line="[ \$GAGGLE_NODE != $faulty ] && until [ -e /gaggle/inputs/$gate -o -e /gaggle/stored/$gate ]; do sleep 0.2; done && echo {n}"
 run() { start -o out $batch --cpu $((cpus * 600))m "$@" -- sh -c "$line"; }
@@ -112,7 +112,7 @@ fn full_a_freeze_uses_up_no_time_limit() {
 }
 
 /// A task holds so many MiB for two seconds.
-pub const MEMORY: &str = r#"
+pub(crate) const MEMORY: &str = r#"
 run() { map -o out $batch -m auto "$@" -- sh -c 'dd if=/dev/zero bs={mib}M count=1 | { head -c 1; sleep 2; }'; }
 ok run --param mib=20 -e EDIT=1
 ok run --param mib=20,150 --report report.json; says 'with 128Mi of memory' '1 task started again (with more memory)'; never_says failure
@@ -120,7 +120,7 @@ report "[x['attempts'] for x in t] == [1, 2] and 150 <= t[1]['peakMemoryBytes'] 
 "#;
 
 /// On two nodes.
-pub fn runs_get_through_and_account_for_their_tasks(bench: &Bench) -> Result<()> {
+pub(crate) fn runs_get_through_and_account_for_their_tasks(bench: &Bench) -> Result<()> {
     let faulty = format!("faulty=d2; put_input() {{ gaggle volume put $1 gaggle-map:inputs/$1; }}{FAULTY}");
     let [whole, survived, dataset, faulty, memory] =
         [WHOLE, SURVIVED, DATASET, &faulty, MEMORY].map(with_and_without_batches);

@@ -4,7 +4,7 @@ use super::cases::run;
 use gaggle_lab::bench::{Image, LOGIN, on_bench};
 
 /// busybox has no zone files. Zurich had no summer time in 1975.
-pub const ZONE: &str = r#"
+pub(super) const ZONE: &str = r#"
 run() { map -o out --param year=1975,2024 --reduce 'cat {inputs}; date -d @0 +%H%Z' "$@" -- date -d '{year}-07-01 12:00' +%s; }
 zurich=$(printf '%s\n' 173444400 1719828000 01CET)
 TZ=UTC ok run; is 1719835200 out/year-2024

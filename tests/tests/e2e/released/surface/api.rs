@@ -111,7 +111,7 @@ fn add_resources(surface: &mut Surface, node: &Desktop) -> Result<()> {
     Ok(())
 }
 
-pub fn surface(node: &Desktop) -> Result<Surface> {
+pub(crate) fn surface(node: &Desktop) -> Result<Surface> {
     let mut surface = Surface::default();
     add_resources(&mut surface, node)?;
     for command in COMMANDS.map(|command| format!("{command} -o json")) {

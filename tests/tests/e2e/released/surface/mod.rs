@@ -2,7 +2,7 @@
 //!
 //! A snapshot in `tests/fixtures` lists what the release's own program showed. Additions pass, and removals fail.
 
-pub mod api;
+pub(super) mod api;
 mod commands;
 
 use super::latest::RELEASE;
@@ -12,7 +12,7 @@ use std::fmt::Write;
 
 /// What each subject offers: a command its flags, a route its methods, an answer its keys.
 #[derive(Default)]
-pub struct Surface(BTreeMap<String, BTreeSet<String>>);
+pub(super) struct Surface(BTreeMap<String, BTreeSet<String>>);
 
 impl Surface {
     /// Items contain no white space.
@@ -25,7 +25,7 @@ impl Surface {
     }
 
     /// Writes a snapshot, with one line for each subject.
-    pub fn save(&self, name: &str) -> Result<()> {
+    pub(super) fn save(&self, name: &str) -> Result<()> {
         let empty = Vec::from_iter(self.0.keys().filter(|subject| self.0[*subject].is_empty()));
         ensure!(empty.is_empty(), "nothing was found for {empty:?}");
         let mut text = String::new();
@@ -36,7 +36,7 @@ impl Surface {
     }
 
     /// Fails with all that the snapshot has and this surface lacks.
-    pub fn includes_snapshot(&self, name: &str) -> Result<()> {
+    pub(super) fn includes_snapshot(&self, name: &str) -> Result<()> {
         let path = Self::path(name);
         let snapshot = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
         let missing = self.missing(&snapshot)?;

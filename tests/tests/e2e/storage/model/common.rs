@@ -14,7 +14,7 @@ const STRIPE: usize = 70_000;
 
 /// What one pod has done so far.
 #[derive(Default)]
-pub struct Pod {
+pub(super) struct Pod {
     pub index: usize,
     increments: [u64; 2],
     appends: usize,
@@ -47,11 +47,11 @@ fn check_sealed(text: &str) -> Result<()> {
 }
 
 impl Pod {
-    pub fn new(index: usize) -> Self {
+    pub(super) fn new(index: usize) -> Self {
         Self { index, stripe: vec![0; STRIPE], ..Self::default() }
     }
 
-    pub fn step(&mut self, random: &mut Seed, root: &Path) -> Result<()> {
+    pub(super) fn step(&mut self, random: &mut Seed, root: &Path) -> Result<()> {
         let me = self.index;
         match random.below(8) {
             counter @ (0 | 1) => {
@@ -113,7 +113,7 @@ fn check_outputs(root: &Path) -> Result<usize> {
     Ok(markers.len())
 }
 
-pub fn check(pods: &[Pod], root: &Path) -> Result<()> {
+pub(super) fn check(pods: &[Pod], root: &Path) -> Result<()> {
     for counter in 0..2 {
         let found = count(&open(&root.join(format!("counter-{counter}")))?)?;
         let expected: u64 = pods.iter().map(|pod| pod.increments[counter]).sum();

@@ -9,7 +9,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-pub const PIECE: usize = gaggle_sched::storage::PIECE_BYTES as usize;
+pub(super) const PIECE: usize = gaggle_sched::storage::PIECE_BYTES as usize;
 const HANDLES: usize = 3;
 
 #[derive(Debug)]
@@ -105,7 +105,7 @@ impl Side {
 }
 
 /// Returns the number of entries compared.
-pub fn compare(expected: &Path, found: &Path) -> Result<usize> {
+pub(super) fn compare(expected: &Path, found: &Path) -> Result<usize> {
     let list = |dir: &Path| -> io::Result<BTreeMap<_, _>> {
         fs::read_dir(dir)?
             .map(|entry| {
@@ -131,14 +131,14 @@ pub fn compare(expected: &Path, found: &Path) -> Result<usize> {
 }
 
 /// A local directory and its counterpart in a volume.
-pub struct Twins {
+pub(super) struct Twins {
     sides: [Side; 2],
     /// Since when each handle's file has had no name.
     unlinked: [Option<Instant>; HANDLES],
 }
 
 impl Twins {
-    pub fn new(local: PathBuf, shared: PathBuf) -> Result<Self> {
+    pub(super) fn new(local: PathBuf, shared: PathBuf) -> Result<Self> {
         for root in [&local, &shared].into_iter().filter(|root| !root.exists()) {
             ["d/e", "e"].iter().try_for_each(|dir| fs::create_dir_all(root.join(dir)))?;
         }
@@ -149,7 +149,7 @@ impl Twins {
     }
 
     /// Returns whether the operation succeeded. A removed file stays readable only for `grace`.
-    pub fn step(&mut self, random: &mut Seed, data: &[u8], grace: Duration) -> Result<bool> {
+    pub(super) fn step(&mut self, random: &mut Seed, data: &[u8], grace: Duration) -> Result<bool> {
         for (handle, since) in self.unlinked.iter_mut().enumerate() {
             let is_unlinked = self.sides[0].handles[handle]
                 .as_ref()

@@ -6,11 +6,11 @@ use super::headers::{Headers, Reader, Writer};
 use std::collections::BTreeMap;
 
 /// Streams open at once: a forwarded connection takes two.
-pub const STREAMS: usize = 1024;
+pub(super) const STREAMS: usize = 1024;
 
 /// What the client did.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event {
+pub(super) enum Event {
     /// A stream, accepted already. `ended`: nothing will come on it.
     Opened {
         id: u32,
@@ -35,7 +35,7 @@ pub enum Event {
 
 /// What a frame came to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub(super) enum Step {
     Event(Event),
     /// Nothing for anybody: answered by itself, or for a stream that is over.
     Quiet,
@@ -51,7 +51,7 @@ struct Sides {
 }
 
 #[derive(Default)]
-pub struct Connection {
+pub(super) struct Connection {
     decoder: Decoder,
     reader: Reader,
     writer: Writer,
@@ -64,12 +64,12 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn feed(&mut self, bytes: &[u8]) {
+    pub(super) fn feed(&mut self, bytes: &[u8]) {
         self.decoder.feed(bytes);
     }
 
     /// Takes one frame, so that the caller can bound what is answered. After an error nothing more may be asked.
-    pub fn step(&mut self) -> Result<Step, SpdyError> {
+    pub(super) fn step(&mut self) -> Result<Step, SpdyError> {
         let Some(frame) = self.decoder.next().inspect_err(|_| self.break_off())? else {
             return Ok(Step::Starved);
         };
@@ -78,17 +78,17 @@ impl Connection {
     }
 
     /// What is to be sent, which is a few bytes for each frame that arrived, and what was said.
-    pub fn out(&mut self) -> &mut Vec<u8> {
+    pub(super) fn out(&mut self) -> &mut Vec<u8> {
         &mut self.out
     }
 
     /// The client opens no more streams, and none is left.
-    pub fn is_over(&self) -> bool {
+    pub(super) fn is_over(&self) -> bool {
         self.going_away && self.streams.is_empty()
     }
 
     /// Whether a stream is open, on either side.
-    pub fn has(&self, id: u32) -> bool {
+    pub(super) fn has(&self, id: u32) -> bool {
         self.streams.contains_key(&id)
     }
 
@@ -160,14 +160,14 @@ impl Connection {
     }
 
     /// Sends on a stream that is open on our side; nothing otherwise.
-    pub fn send(&mut self, id: u32, bytes: &[u8]) {
+    pub(super) fn send(&mut self, id: u32, bytes: &[u8]) {
         if self.streams.get(&id).is_some_and(|sides| !sides.ours) {
             frame::write_data(&mut self.out, id, bytes);
         }
     }
 
     /// Nothing more will be sent on this stream.
-    pub fn end(&mut self, id: u32) {
+    pub(super) fn end(&mut self, id: u32) {
         if let Some(sides) = self.streams.get_mut(&id).filter(|sides| !sides.ours) {
             sides.ours = true;
             frame::write_end(&mut self.out, id);
@@ -175,14 +175,14 @@ impl Connection {
         }
     }
 
-    pub fn reset(&mut self, id: u32, why: Reset) {
+    pub(super) fn reset(&mut self, id: u32, why: Reset) {
         if self.streams.remove(&id).is_some() {
             frame::write_reset(&mut self.out, id, why);
         }
     }
 
     /// Asks whether the client is there; the network finds out if nothing comes back.
-    pub fn ping(&mut self) {
+    pub(crate) fn ping(&mut self) {
         self.pings = self.pings.wrapping_add(2);
         frame::write_ping(&mut self.out, self.pings);
     }

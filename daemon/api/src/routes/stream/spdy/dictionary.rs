@@ -19,7 +19,7 @@ const REST: &str = "100101201202205206300302303304305306307402405406407408409410
     chunked,text/html,image/png,image/jpg,image/gif,application/xml,application/xhtml+xml,text/plain,text/javascript,\
     publicprivatemax-age=gzip,deflate,sdchcharset=utf-8charset=iso-8859-1,utf-,*,enq=0.";
 
-pub static DICTIONARY: LazyLock<Vec<u8>> = LazyLock::new(|| {
+pub(crate) static DICTIONARY: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let mut text = Vec::with_capacity(WORDS.len() * 2 + REST.len());
     for word in WORDS.split(',') {
         text.extend((word.len() as u32).to_be_bytes());

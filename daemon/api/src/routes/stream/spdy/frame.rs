@@ -10,7 +10,7 @@ const HEAD_BYTES: usize = 8;
 /// The largest control frame; those of the clients have some hundred bytes.
 const CONTROL_BYTES: usize = 16 << 10;
 /// The most that is sent in one frame of data.
-pub const DATA_BYTES: usize = 32 << 10;
+pub(crate) const DATA_BYTES: usize = 32 << 10;
 
 const VERSION: u16 = 3;
 const CONTROL: u8 = 0x80;
@@ -27,7 +27,7 @@ const HEADERS: u16 = 8;
 
 /// Why a stream is reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reset {
+pub(super) enum Reset {
     Protocol = 1,
     Refused = 3,
     Cancel = 5,
@@ -35,7 +35,7 @@ pub enum Reset {
 
 /// What arrived. Header blocks are still compressed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Frame {
+pub(super) enum Frame {
     SynStream {
         id: u32,
         fin: bool,
@@ -73,7 +73,7 @@ pub enum Frame {
 
 /// Takes frames out of what arrived.
 #[derive(Debug, Default)]
-pub struct Decoder {
+pub(crate) struct Decoder {
     /// What is not used yet: what was fed last, and before it less than one control frame.
     bytes: BytesMut,
     data: Option<Data>,
@@ -88,12 +88,12 @@ struct Data {
 }
 
 impl Decoder {
-    pub fn feed(&mut self, bytes: &[u8]) {
+    pub(super) fn feed(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }
 
     /// The next frame, if it is there.
-    pub fn next(&mut self) -> Result<Option<Frame>, SpdyError> {
+    pub(super) fn next(&mut self) -> Result<Option<Frame>, SpdyError> {
         if let Some(data) = self.data {
             return Ok(self.piece(data));
         }
@@ -157,25 +157,25 @@ fn write_control(to: &mut Vec<u8>, kind: u16, body: &[&[u8]]) {
     body.iter().for_each(|part| to.extend(*part));
 }
 
-pub fn write_reply(to: &mut Vec<u8>, id: u32, block: &[u8]) {
+pub(crate) fn write_reply(to: &mut Vec<u8>, id: u32, block: &[u8]) {
     write_control(to, SYN_REPLY, &[&id.to_be_bytes(), block]);
 }
 
-pub fn write_reset(to: &mut Vec<u8>, id: u32, why: Reset) {
+pub(crate) fn write_reset(to: &mut Vec<u8>, id: u32, why: Reset) {
     write_control(to, RST_STREAM, &[&id.to_be_bytes(), &(why as u32).to_be_bytes()]);
 }
 
-pub fn write_ping(to: &mut Vec<u8>, id: u32) {
+pub(crate) fn write_ping(to: &mut Vec<u8>, id: u32) {
     write_control(to, PING, &[&id.to_be_bytes()]);
 }
 
 /// Says that no stream beyond `last` was taken, because the other side broke the protocol.
-pub fn write_go_away(to: &mut Vec<u8>, last: u32) {
+pub(crate) fn write_go_away(to: &mut Vec<u8>, last: u32) {
     write_control(to, GOAWAY, &[&last.to_be_bytes(), &1u32.to_be_bytes()]);
 }
 
 /// Data in as many frames as it needs.
-pub fn write_data(to: &mut Vec<u8>, id: u32, bytes: &[u8]) {
+pub(crate) fn write_data(to: &mut Vec<u8>, id: u32, bytes: &[u8]) {
     for piece in bytes.chunks(DATA_BYTES) {
         to.extend((id & ID).to_be_bytes());
         to.extend((piece.len() as u32).to_be_bytes());
@@ -184,13 +184,13 @@ pub fn write_data(to: &mut Vec<u8>, id: u32, bytes: &[u8]) {
 }
 
 /// Nothing more will be sent on this stream.
-pub fn write_end(to: &mut Vec<u8>, id: u32) {
+pub(crate) fn write_end(to: &mut Vec<u8>, id: u32) {
     to.extend((id & ID).to_be_bytes());
     to.extend((u32::from(FIN) << 24).to_be_bytes());
 }
 
 /// What a client writes, for tests.
 #[cfg(test)]
-pub fn write_syn_stream(to: &mut Vec<u8>, id: u32, block: &[u8]) {
+pub(crate) fn write_syn_stream(to: &mut Vec<u8>, id: u32, block: &[u8]) {
     write_control(to, SYN_STREAM, &[&id.to_be_bytes(), &[0; 6], block]);
 }

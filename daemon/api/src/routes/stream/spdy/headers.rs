@@ -5,20 +5,20 @@ use super::dictionary::DICTIONARY;
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
 
 /// The largest block, decompressed: clients send some hundred bytes.
-pub const BLOCK_BYTES: usize = 16 << 10;
+pub(crate) const BLOCK_BYTES: usize = 16 << 10;
 /// The most names in one block.
 const NAMES: usize = 64;
 
 /// Names, which are in lower case, and their values.
-pub type Headers = Vec<(String, String)>;
+pub(super) type Headers = Vec<(String, String)>;
 
 /// The value of a header; empty if there is none.
-pub fn value<'h>(headers: &'h Headers, name: &str) -> &'h str {
+pub(super) fn value<'h>(headers: &'h Headers, name: &str) -> &'h str {
     headers.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str()).unwrap_or_default()
 }
 
 /// Reads the blocks of one direction, all of them, in their order.
-pub struct Reader(Decompress);
+pub(crate) struct Reader(Decompress);
 
 impl Default for Reader {
     fn default() -> Self {
@@ -27,7 +27,7 @@ impl Default for Reader {
 }
 
 impl Reader {
-    pub fn read(&mut self, block: &[u8]) -> Result<Headers, SpdyError> {
+    pub(super) fn read(&mut self, block: &[u8]) -> Result<Headers, SpdyError> {
         parse(&self.inflate(block)?)
     }
 
@@ -61,7 +61,7 @@ impl Reader {
 }
 
 /// Writes the blocks of one direction.
-pub struct Writer(Compress);
+pub(crate) struct Writer(Compress);
 
 impl Default for Writer {
     fn default() -> Self {
@@ -73,7 +73,7 @@ impl Default for Writer {
 }
 
 impl Writer {
-    pub fn write(&mut self, headers: &Headers) -> Vec<u8> {
+    pub(super) fn write(&mut self, headers: &Headers) -> Vec<u8> {
         let mut text = length(headers.len()).to_vec();
         for (name, value) in headers {
             for part in [name, value] {

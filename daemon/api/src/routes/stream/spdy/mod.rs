@@ -12,13 +12,13 @@ mod frame;
 mod headers;
 mod shell;
 #[cfg(test)]
-pub mod tests;
+pub(crate) mod tests;
 
-pub use shell::{Opened, Session, serve};
+pub(crate) use shell::{Opened, Session, serve};
 
 /// Why a connection cannot go on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SpdyError {
+pub(crate) enum SpdyError {
     #[error("a frame of another version of SPDY")]
     Version,
     #[error("a control frame of {0} bytes")]

@@ -27,25 +27,25 @@ const HEARTBEAT: Duration = Duration::from_secs(30);
 
 /// A stream that the client opened.
 #[derive(Debug)]
-pub struct Opened {
+pub(crate) struct Opened {
     pub id: u32,
     headers: Headers,
     /// What comes on it, to its end.
     pub pieces: mpsc::Receiver<Vec<u8>>,
-    pub lane: Lane,
+    pub(crate) lane: Lane,
     /// The client or the connection has broken it off.
     pub broken: CancellationToken,
 }
 
 impl Opened {
     /// The value of a header, whose name is in lower case; empty if there is none.
-    pub fn header(&self, name: &str) -> &str {
+    pub(crate) fn header(&self, name: &str) -> &str {
         headers::value(&self.headers, name)
     }
 }
 
 /// A connection that is served. It ends when this is dropped and all that was said has been sent.
-pub struct Session {
+pub(crate) struct Session {
     /// The streams that the client opens, until it is gone.
     pub streams: mpsc::Receiver<Opened>,
     /// The connection has ended.
@@ -62,7 +62,10 @@ struct Kept {
 }
 
 /// Serves a connection in a task. `writing` takes what goes to the client.
-pub fn serve(reading: BoxStream<'static, io::Result<Vec<u8>>>, writing: mpsc::Sender<Vec<u8>>) -> Session {
+pub(crate) fn serve(
+    reading: BoxStream<'static, io::Result<Vec<u8>>>,
+    writing: mpsc::Sender<Vec<u8>>,
+) -> Session {
     let (opened, streams) = mpsc::channel(OPENED_WAITING);
     let (end, ended) = (CancellationToken::new(), CancellationToken::new());
     let session = Session { streams, ended: ended.clone(), _end: end.clone().drop_guard() };

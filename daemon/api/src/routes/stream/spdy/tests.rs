@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 /// A client's side of a connection.
 #[derive(Default)]
-pub struct Client {
+pub(crate) struct Client {
     writer: Writer,
     decoder: Decoder,
     next: u32,
@@ -21,7 +21,7 @@ pub struct Client {
 
 impl Client {
     /// Opens a stream and returns its id.
-    pub fn open(&mut self, headers: &[(&str, &str)]) -> u32 {
+    pub(crate) fn open(&mut self, headers: &[(&str, &str)]) -> u32 {
         let headers: Headers =
             headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let block = self.writer.write(&headers);
@@ -31,28 +31,28 @@ impl Client {
         id
     }
 
-    pub fn data(&mut self, id: u32, bytes: &[u8]) {
+    pub(crate) fn data(&mut self, id: u32, bytes: &[u8]) {
         frame::write_data(&mut self.out, id, bytes);
     }
 
-    pub fn end(&mut self, id: u32) {
+    pub(crate) fn end(&mut self, id: u32) {
         frame::write_end(&mut self.out, id);
     }
 
-    pub fn reset(&mut self, id: u32) {
+    pub(crate) fn reset(&mut self, id: u32) {
         frame::write_reset(&mut self.out, id, Reset::Cancel);
     }
 
-    pub fn ping(&mut self, id: u32) {
+    pub(crate) fn ping(&mut self, id: u32) {
         frame::write_ping(&mut self.out, id);
     }
 
-    pub fn feed(&mut self, bytes: &[u8]) {
+    pub(crate) fn feed(&mut self, bytes: &[u8]) {
         self.decoder.feed(bytes);
     }
 
     /// The next thing that the server sent, if it is there.
-    pub fn heard(&mut self) -> Option<Heard> {
+    pub(crate) fn heard(&mut self) -> Option<Heard> {
         self.decoder.next().unwrap().map(|frame| match frame {
             Frame::Data { id, bytes } => Heard::Data(id, bytes),
             Frame::End { id } => Heard::End(id),
@@ -63,7 +63,7 @@ impl Client {
 }
 
 /// What a client hears from the server.
-pub enum Heard {
+pub(crate) enum Heard {
     Data(u32, Vec<u8>),
     End(u32),
     Reset(u32),

@@ -9,7 +9,7 @@ const ORDERED_BYTES: usize = 1000;
 
 /// What one container recorded.
 #[derive(Debug, Default)]
-pub struct Log {
+pub(super) struct Log {
     /// The files whose `close` succeeded.
     pub written: BTreeSet<usize>,
     deleting: BTreeSet<usize>,
@@ -18,7 +18,7 @@ pub struct Log {
 }
 
 impl Log {
-    pub fn parse(text: &str) -> Self {
+    pub(super) fn parse(text: &str) -> Self {
         let mut log = Self::default();
         for (verb, number) in text.lines().filter_map(|line| line.split_once(' ')) {
             let number = number.parse::<usize>().ok();
@@ -33,10 +33,10 @@ impl Log {
 }
 
 /// One writer's files in one volume, by number.
-pub type Files = BTreeMap<usize, Vec<u8>>;
+pub(super) type Files = BTreeMap<usize, Vec<u8>>;
 
 /// Every file whose `close` succeeded is whole, unless its writer began to delete it.
-pub fn durability(writer: &str, log: &Log, files: &Files) -> Vec<String> {
+pub(super) fn durability(writer: &str, log: &Log, files: &Files) -> Vec<String> {
     let lost = |number: &usize| {
         let what = match files.get(number) {
             None => "is missing",
@@ -53,7 +53,7 @@ pub fn durability(writer: &str, log: &Log, files: &Files) -> Vec<String> {
 }
 
 /// Every file before the last one is whole.
-pub fn order(writer: &str, files: &Files) -> Option<String> {
+pub(super) fn order(writer: &str, files: &Files) -> Option<String> {
     let last = *files.keys().last()?;
     let is_whole =
         |number: &usize| files.get(number) == Some(&repeated(&format!("{writer} {number}"), ORDERED_BYTES));
@@ -62,7 +62,7 @@ pub fn order(writer: &str, files: &Files) -> Option<String> {
 }
 
 /// No two holders of the lock gave the counter the same value, and it has kept the highest.
-pub fn locks<'a>(logs: impl Iterator<Item = &'a Log>, counter: usize) -> Vec<String> {
+pub(super) fn locks<'a>(logs: impl Iterator<Item = &'a Log>, counter: usize) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let twice = logs.flat_map(|log| &log.counted).filter(|value| !seen.insert(**value));
     let mut violations: Vec<_> =

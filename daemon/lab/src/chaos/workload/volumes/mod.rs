@@ -21,7 +21,7 @@ const SCRIPT: &str = include_str!("writer.sh");
 const WRITERS: usize = 3;
 const VOLUMES: [(&str, &str); 2] = [("durable", "close"), ("ordered", "fsync")];
 
-pub struct Volumes {
+pub(super) struct Volumes {
     logs: PathBuf,
     scratch: PathBuf,
     /// The name of the deleted file's piece.
@@ -29,7 +29,7 @@ pub struct Volumes {
 }
 
 impl Volumes {
-    pub fn start(scene: &Scene) -> Result<Self> {
+    pub(super) fn start(scene: &Scene) -> Result<Self> {
         let cluster = scene.cluster;
         let logs = fixture::evidence(cluster.bench, "writers")?;
         let scratch = fixture::evidence(cluster.bench, "volumes")?;

@@ -2,7 +2,7 @@
 
 /// Names that a shell could misread, and results of every kind, with and without batches. The claim is created, on a
 /// disk of root.
-pub const RESULTS: &str = r#"
+pub(super) const RESULTS: &str = r#"
 kubectl label namespace $space pod-security.kubernetes.io/enforce=restricted; disk ReadWriteOnce; chmod 755 $state/disks/$space
 mkdir -p in/a code/empty; : > in/empty; head -c 300000 /dev/urandom > "in/it's \"a\" \$(b) \$\$ {{c}} *"; echo tree > in/a/tree
 head -c 2000 /dev/urandom > "in/-$(printf 'x\351\ny')"; echo 1 > code/calib; ln -s calib code/link; echo proxy > key
@@ -22,7 +22,7 @@ ok run -o batched --batch 3 --force; says '4 files in 2 batches' '4 done'; same 
 "#;
 
 /// Inputs in a claim, one of which changes while its task runs. Then a directory of the node.
-pub const PLACES: &str = r#"
+pub(super) const PLACES: &str = r#"
 disk; data=$state/disks/$space-data; mkdir -p $data/{B,C}; echo 1 | tee $data/B/a.root "$data/C/it's.root" $data/C/notes
 volume $space-data ReadWriteOnce; claim_on $space-data data ReadWriteOnce
 line='cat "$1"; ! touch "$1" 2> /dev/null || exit; if grep -q slow "$1"; then until [ -e /gaggle/inputs/go ]; do sleep 0.2; done; fi'
@@ -40,7 +40,7 @@ exits 1 map -o out data:../../volume/inputs/go -- cat {input}; says 'cannot cont
 echo own > $state/disks/$space/own; ok map -o out --mount $data:/site gaggle-map:own -- cat {input} /site/C/notes; [ "$(xargs < out/own)" = 'own 1' ]
 "#;
 
-pub const FAILURES: &str = r#"
+pub(super) const FAILURES: &str = r#"
 claim; line='case {n} in 2) seq 30 >&2; exit 143;; 3) sleep 100;; 4) exit;; esac; echo {n} > {output}'
 exits 1 map -o out --timeout 3 --reduce 'cat {inputs}' --param n=1..4 -- sh -c "$line"
 says '1 done, 0 up to date, 3 failed' 'FAILED n=2: Error (exit code 143)' '    30' 'FAILED n=3: timed out after 3 s' 'wrote nothing' '--reduce was not run'
@@ -49,7 +49,7 @@ exits 1 map -o out --retries 1 --batch 2 --param n=2,5 -- sh -c "$line"; says '1
 exits 1 map -o out --max-fails 1 --param n=2,3 -- sh -c "$line"; says '--max-fails is reached' '1 failed, 1 not run'; never_says 'started again'
 "#;
 
-pub const REFUSALS: &str = r#"
+pub(super) const REFUSALS: &str = r#"
 kubectl label namespace $space pod-security.kubernetes.io/enforce=baseline; echo 1 > f
 exits 2 map -o out f -- cat {input}; says 'has no claim gaggle-map' --storage-class
 echo six > r.txt; exits 2 map -o out --packages r.txt f -- cat {input}; says 'COPY ["r.txt"' 'docker push' --image
@@ -63,7 +63,7 @@ image=busybox:1.36; exits 1 map -o out f -- cat {input}; says 'docker push REGIS
 "#;
 
 /// An image of root, and one of this machine's bash and GNU tools under a quota that needs limits.
-pub const USERS: &str = r#"
+pub(super) const USERS: &str = r#"
 claim; image=root:1
 ok map -o out --param n=1 -- sh -c 'id -u; : {n}'; is 0 out/n-1; never_says Warning
 kubectl label namespace $space pod-security.kubernetes.io/enforce=restricted
@@ -78,7 +78,7 @@ ok map -o out f -- cat {input}; says 'needs a CPU limit'; cmp f out/f
 "#;
 
 /// A task waits until the file `go` is among the inputs.
-pub const LOSSES: &str = r#"
+pub(super) const LOSSES: &str = r#"
 claim; kubectl create quota small --hard pods=1; soon lists 'quota small -o yaml' used
 start -o out --cpu 100m --param n=1,2 -- sh -c 'until [ -e /gaggle/inputs/go ]; do sleep 0.2; done; echo {n}'
 soon says 'exceeded quota'; kubectl delete quota small
@@ -91,7 +91,7 @@ ends 0; says '2 tasks: 2 done' 'started again (on d1: the pod was deleted): n=1'
 "#;
 
 /// Only d3 has a GPU, and a taint as in a cloud. The scheduler prefers d1, since another pod takes a good part of d3.
-pub const ROOMS: &str = r#"
+pub(super) const ROOMS: &str = r#"
 kubectl patch node d3 --subresource status -p '{"status": {"capacity": {"nvidia.com/gpu": "1"}}}'
 kubectl taint node d3 nvidia.com/gpu=present:NoSchedule
 kubectl run busy --image $image --overrides '{"spec": {"nodeName": "d3", "terminationGracePeriodSeconds": 0,
@@ -107,7 +107,7 @@ soon no lists pods 'scout\|helper'; kubectl delete pod busy; kubectl taint node 
 "#;
 
 /// The test cuts the power of d3 when `doomed` appears. A cloud then deletes the Node.
-pub const PREEMPTED: &str = r#"
+pub(super) const PREEMPTED: &str = r#"
 claim; kubectl cordon d1
 start -o out --cpu 100m --param n=1,2 -- sh -c '[ {n} = 1 ] || until [ -e /gaggle/inputs/go ]; do sleep 0.2; done; echo {n}'
 soon is 1 out/n-1; soon lists pods 'map-.....-1-.*Running'; kubectl uncordon d1
@@ -115,7 +115,7 @@ touch $state/doomed; soon no test -e $state/doomed; kubectl delete node d3; touc
 ends 0; says '2 tasks: 2 done' 'started again (on d3' 'starting another'; is 2 out/n-2
 "#;
 
-pub const CONTROL: &str = r#"
+pub(super) const CONTROL: &str = r#"
 claim; line='[ {n} = 1 ] || until [ -e /gaggle/inputs/go ]; do sleep 0.2; done; echo {n}'
 start -o out --cpu 100m --param n=1,2 -- sh -c "$line"
 soon is 1 out/n-1; interrupt; says 'stopped map-'; soon no lists pods helper; soon no lists pods Running
@@ -127,7 +127,7 @@ ok map -o out --param n=1,2 -- sh -c "$line"; says '0 done, 2 up to date'; is 2 
 "#;
 
 /// A context whose parts are in two files, with a program for the token, behind a proxy that cuts long uploads.
-pub const CONNECTIONS: &str = r#"
+pub(super) const CONNECTIONS: &str = r#"
 claim; kubectl create rolebinding robot --clusterrole edit --serviceaccount $space:default; mkdir config
 kubectl create --raw /api/v1/namespaces/$space/serviceaccounts/default/token -f - <<< '{"spec": {}}' |
     python3 -c 'import json, sys; print(json.dumps({"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": {"token": json.load(sys.stdin)["status"]["token"]}}))' > token
@@ -156,7 +156,7 @@ ok map -o out f -- cat {input}; says 'upload: 1 copied'; never_says 'upload: 1 c
 "#;
 
 /// Each result is random, so a repeated task shows. One is small, one large, and one a tree. `$fail` makes tasks fail.
-pub const MOVES: &str = r#"
+pub(super) const MOVES: &str = r#"
 claim; mkdir -p in/a in/b; for file in a/small a/tree "b/it's large" b/last; do echo 1 > "in/$file"; done
 line='[ -z "$(cat /run/secrets/fail)" ] || case $1 in *last) exit 1; esac
     case $1 in *large) head -c 9000 /dev/urandom;; *) head -c 9 /dev/urandom;; esac | base64 > "$2.x"
@@ -181,7 +181,7 @@ desktops ok run --force --detach; never_says 'another cluster'; desktops ok run;
 
 /// An image that is pushed only after its run, under another name. `blind` has no Docker to ask. The last move is
 /// between two claims.
-pub const PUSHED: &str = r#"
+pub(super) const PUSHED: &str = r#"
 claim; container=$(docker create busybox); build() { docker commit -c 'USER 5' -c 'ENTRYPOINT ["env", "A=1"]' -c "ENV B=$1" $container own:1; }
 blind() { DOCKER_HOST=unix://$PWD/none "$@"; }
 desktops() { KUBECONFIG= gaggle map --image own:1 --cpu 100m --keep-entrypoint -o out --param n=$1 -- sh -c 'echo $A $B {n}'; }
@@ -197,7 +197,7 @@ volume $space-2 ReadWriteMany; claim_on $space-2 second ReadWriteMany
 ok institute 1..4 --volume second; says '1 done, 3 up to date'; never_says Warning
 "#;
 
-pub const SKIM: &str = r#"
+pub(super) const SKIM: &str = r#"
 claim; KUBECONFIG= gaggle image load $scratch/image.tar; image=gaggle-skim:1; push $image; cp $example/{skim,steps}.py .
 skim() { map -o $1 --cpu 500m "$data"/*.root --include skim.py --include steps.py --reduce 'python3 steps.py merge {output} {inputs}' \
     -- python3 steps.py select {input} {output}.json; }
@@ -210,7 +210,7 @@ $scratch/venv/bin/python steps.py merge direct/reduced $(printf 'direct/%s.json 
 "#;
 
 /// d1 holds one task, so both attempts of the other fail on d3.
-pub const RETRIED: &str = r#"
+pub(super) const RETRIED: &str = r#"
 claim; cpus=$(kubectl get node d3 -o 'jsonpath={.status.allocatable.cpu}')
 start -o out --retries 1 --cpu $((cpus * 600))m --param n=1,2 \
     -- sh -c '[ $GAGGLE_NODE = d1 ] && until [ -e /gaggle/inputs/go ]; do sleep 0.2; done && echo {n}'
@@ -219,7 +219,7 @@ ends 0; says '2 done' '1 task started again (after failing on d3)'
 "#;
 
 /// The command follows a Job that has two pages of pods, and then one that has `$many`. All but one are copies that never run.
-pub const MANY_PODS: &str = r#"
+pub(super) const MANY_PODS: &str = r#"
 claim; line='until [ -e /gaggle/inputs/go-{n} ]; do sleep 0.2; done; echo {n}'
 follow() {
     ok map -o out --detach --param n=$1 -- sh -c "$line"; job=$(grep -om1 'map-[a-z0-9]\{5\}' ~/said | head -n1)

@@ -2,7 +2,7 @@
 
 /// The user is a ServiceAccount, whose token a plugin fetches. `expire` makes the present one invalid, and `throttle` has
 /// the API answer it with 429. The image has GNU tools with an old `dd`, and an entrypoint. `mirror` starts its registry.
-pub const RULES: &str = r#"
+pub(super) const RULES: &str = r#"
 address=$(hostname -I | cut -d' ' -f1); disk; chmod 755 $state/disks/$space; trap 'kill $(jobs -p)' EXIT
 kubectl label namespace $space pod-security.kubernetes.io/enforce=restricted
 kubectl apply -f - <<< '{"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "sizes"}, "spec": {"limits": [{"type": "Container",
@@ -55,7 +55,7 @@ mirror() { python3 $here/institute.py mirror $address $registry & }
 new_claim=(--storage-class $space --storage-size 1Gi)
 "#;
 
-pub const DELAYS: &str = r#"
+pub(super) const DELAYS: &str = r#"
 mkdir in; for n in 1 2 3 4 5; do head -c 300000 /dev/urandom > in/$n; done
 line='until [ -e /gaggle/inputs/go ]; do sleep 0.2; done; echo $A $(id -u); cat "$1"'
 throttle
@@ -84,7 +84,7 @@ exits 1 map -o out --param n=6 -- echo {n}; says Unauthorized 'Jobs that have st
 "#;
 
 /// More tasks than the quota on pods admits, with and without batches. It prints what they cost.
-pub const MANY: &str = r#"
+pub(super) const MANY: &str = r#"
 mirror; mkdir in; seq $tasks | split -l 1 -a 5 -d - in/
 measure() {
     out=$1; shift; began=$(date +%s%3N); ok map -o $out "${new_claim[@]}" "$@" in/* -- sh -c "cat {input} # $out"
@@ -96,7 +96,7 @@ measure pods; measure batches --batch auto
 "#;
 
 /// A policy that no LimitRange shows: limits may exceed requests by a fifth.
-pub const POLICY: &str = r#"
+pub(super) const POLICY: &str = r#"
 claim; admission=/apis/admissionregistration.k8s.io/v1
 kubectl create --raw $admission/validatingadmissionpolicies -f - <<< '{"metadata": {"name": "close"}, "spec": {
     "matchConstraints": {"resourceRules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}]},
@@ -111,7 +111,7 @@ ok map -o out --param n=1 -- echo {n}; is 1 out/n-1
 
 /// An image that the node first knew under another name, one for another architecture, and an entrypoint that only this
 /// computer's Docker knows.
-pub const IMAGES: &str = r#"
+pub(super) const IMAGES: &str = r#"
 claim; container=$(docker create busybox); docker commit -c 'USER 5' -c 'ENTRYPOINT ["env", "A=set"]' $container ana:1
 for name in alice/ana:1 group/ana:1; do docker tag ana:1 $registry/$name; docker push -q $registry/$name; docker tag ana:1 $name; done
 image=alice/ana:1; ok map -o out --param n=1 -- echo {n}

@@ -158,7 +158,7 @@ done
 grep 'Events \[' counts/*; [ "$(cat bins/* | awk '/^bin/ { sum += $2 } END { print (sum > 2000) }')" = 1 ]
 "#;
 
-pub fn set_up(option: &str) -> Result<String> {
+pub(crate) fn set_up(option: &str) -> Result<String> {
     let mut setup = Command::new(root().join("scripts/setup"));
     setup.arg(option);
     Ok(finish(setup, INSTALLED_WITHIN)?.trim().to_owned())
