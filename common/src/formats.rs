@@ -12,8 +12,8 @@ use std::sync::OnceLock;
 /// The versions that a program reads, and the one that it writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Formats {
-    pub oldest: u8,
-    pub newest: u8,
+    pub(crate) oldest: u8,
+    pub(crate) newest: u8,
     pub written: u8,
 }
 

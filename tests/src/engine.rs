@@ -66,7 +66,7 @@ impl Engine {
     }
 
     /// How many containers of an image run.
-    pub fn running(&self, image: &str) -> Result<usize> {
+    pub(crate) fn running(&self, image: &str) -> Result<usize> {
         let filters = json!({"ancestor": [image], "status": ["running"]}).to_string();
         let encoded: String = filters.bytes().map(|byte| format!("%{byte:02X}")).collect();
         let list = self.request("GET", &format!("/containers/json?filters={encoded}"), &Value::Null)?;

@@ -9,13 +9,13 @@ use std::path::Path;
 #[derive(Debug, Clone, Copy)]
 pub struct Line {
     /// In shell words.
-    pub typed: &'static str,
+    pub(crate) typed: &'static str,
     /// What it must print.
-    pub prints: &'static [&'static str],
+    pub(crate) prints: &'static [&'static str],
     /// What it must not print.
-    pub hides: &'static [&'static str],
+    pub(crate) hides: &'static [&'static str],
     /// Whether it is to be refused, in those words.
-    pub fails: bool,
+    pub(crate) fails: bool,
 }
 
 /// A command that succeeds and prints this. One that only looks is typed again until it does.

@@ -33,7 +33,7 @@ const SCRATCH_MODE: u32 = 0o777;
 
 #[derive(Debug, thiserror::Error)]
 #[error("{what} {path}")]
-pub struct FileError {
+pub(crate) struct FileError {
     what: &'static str,
     path: PathBuf,
     #[source]
@@ -46,7 +46,7 @@ impl FileError {
     }
 
     /// With its cause, for a message that has no chain.
-    pub fn full(&self) -> String {
+    pub(crate) fn full(&self) -> String {
         format!("{self}: {}", self.source)
     }
 }

@@ -83,7 +83,7 @@ impl Heard {
 
 /// [`Heard`], shared between the daemon's tasks. Cheap to clone.
 #[derive(Clone)]
-pub struct Hold {
+pub(crate) struct Hold {
     /// Last contact ([`boottime_ms`]) with a leader that has quorum; 0 for never.
     heard: watch::Receiver<u64>,
     /// The contact time that the previous daemon saved.
@@ -94,7 +94,7 @@ pub struct Hold {
 }
 
 impl Hold {
-    pub fn new(heard: watch::Receiver<u64>, inherited_ms: u64) -> Self {
+    pub(crate) fn new(heard: watch::Receiver<u64>, inherited_ms: u64) -> Self {
         let (confirmed, ever) = (Arc::default(), Arc::default());
         Self { heard, inherited_ms, started_ms: boottime_ms(), confirmed, ever }
     }
@@ -109,7 +109,7 @@ impl Hold {
     }
 
     /// Whether at-most-once pods must be fenced now.
-    pub fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         self.now().is_over(boottime_ms())
     }
 
@@ -119,7 +119,7 @@ impl Hold {
     }
 
     /// Records that a write proposed at `asked_ms` is committed and visible in the local replica.
-    pub fn confirm(&self, asked_ms: u64) {
+    pub(crate) fn confirm(&self, asked_ms: u64) {
         let mut heard = self.now();
         heard.confirm(asked_ms, boottime_ms());
         self.ever.store(heard.ever, Ordering::SeqCst);
@@ -133,11 +133,11 @@ impl Hold {
     }
 
     /// Whether a pod is waiting for a confirmation from the group.
-    pub fn wants_confirmation(&self, identities: bool) -> bool {
+    pub(crate) fn wants_confirmation(&self, identities: bool) -> bool {
         self.now().wants_confirmation(identities, boottime_ms())
     }
 
-    pub fn may(&self, single: bool) -> May {
+    pub(crate) fn may(&self, single: bool) -> May {
         self.now().may(single, boottime_ms())
     }
 }

@@ -15,7 +15,7 @@ pub const NODE: &str = "gaggle.dev/node";
 pub(crate) const POD_UID: &str = "gaggle.dev/pod-uid";
 pub(crate) const POD_NAMESPACE: &str = "gaggle.dev/pod-namespace";
 pub(crate) const POD_NAME: &str = "gaggle.dev/pod-name";
-pub const CONTAINER: &str = "gaggle.dev/container";
+pub(crate) const CONTAINER: &str = "gaggle.dev/container";
 pub(crate) const RESTART_COUNT: &str = "gaggle.dev/restart-count";
 pub(crate) const SPEC_HASH: &str = "gaggle.dev/spec-hash";
 pub(crate) const MESSAGE_POLICY: &str = "gaggle.dev/message-policy";
@@ -25,7 +25,7 @@ pub(crate) const HOST_NAMES: &str = "gaggle.dev/host-names";
 /// On containers of at-most-once pods.
 pub(crate) const SINGLE: &str = "gaggle.dev/single";
 /// The fencing token. On pods it is an annotation, written by the binding.
-pub const ATTEMPT: &str = "gaggle.dev/attempt";
+pub(crate) const ATTEMPT: &str = "gaggle.dev/attempt";
 
 /// The sandbox's role, in place of a container name.
 const SANDBOX: &str = "POD";
@@ -33,8 +33,8 @@ const SANDBOX: &str = "POD";
 /// The fencing token of a pod's binding: the group's epoch, then the leader's term, written `epoch.term`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Attempt {
-    pub epoch: u64,
-    pub term: u64,
+    pub(crate) epoch: u64,
+    pub(crate) term: u64,
 }
 
 impl fmt::Display for Attempt {
@@ -89,7 +89,7 @@ impl Role {
         if label == SANDBOX { Self::Sandbox } else { Self::Container(label.to_owned()) }
     }
 
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         match self {
             Self::Sandbox => SANDBOX,
             Self::Container(name) => name,
@@ -100,7 +100,7 @@ impl Role {
 /// One of our containers on the engine.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Observed {
-    pub id: String,
+    pub(crate) id: String,
     pub pod: PodId,
     pub role: Role,
     /// 0 for the first of its role in the pod, then 1 more each.
@@ -108,9 +108,9 @@ pub struct Observed {
     pub attempt: Attempt,
     /// Of the container's spec; empty for a sandbox.
     pub(crate) spec_hash: String,
-    pub image_id: String,
+    pub(crate) image_id: String,
     /// Memory volumes that are removed with a sandbox.
-    pub volumes: Vec<String>,
+    pub(crate) volumes: Vec<String>,
     /// Whether the last lines of its log stand in for a missing termination message.
     pub(crate) logs_as_message: bool,
     /// Belongs to an at-most-once pod.
@@ -118,7 +118,7 @@ pub struct Observed {
     pub state: RunState,
     pub ips: Vec<String>,
     /// The termination message.
-    pub message: String,
+    pub(crate) message: String,
 }
 
 impl Observed {
@@ -135,7 +135,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    pub fn labels(&self) -> [(String, String); 2] {
+    pub(crate) fn labels(&self) -> [(String, String); 2] {
         [(CLUSTER.to_owned(), self.cluster.clone()), (NODE.to_owned(), self.node.clone())]
     }
 

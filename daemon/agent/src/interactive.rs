@@ -11,13 +11,13 @@ use std::net::{IpAddr, UdpSocket};
 /// A running container that accepts exec and attach.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Running {
-    pub id: String,
+    pub(crate) id: String,
     /// Whether its main process has a TTY.
-    pub tty: bool,
+    pub(crate) tty: bool,
     /// What happens to its main process's stdin when a client's input ends.
-    pub end: EndOfInput,
+    pub(crate) end: EndOfInput,
     /// Whether its main process accepts input.
-    pub listens: bool,
+    pub(crate) listens: bool,
 }
 
 /// Finds the running container. Errors use Kubernetes' wording.

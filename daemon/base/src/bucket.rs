@@ -47,11 +47,6 @@ pub struct Object {
 }
 
 impl Bucket {
-    /// As [`Self::with_client`], for a node without a pod network.
-    pub async fn open(location: &Location, view: &View, namespace: &str) -> io::Result<Self> {
-        Self::with_client(location, view, namespace, Client::new(Origin::Workflow(None)))
-    }
-
     /// Reads the location's Secrets from the namespace. Sends no request.
     pub fn with_client(
         location: &Location,

@@ -47,7 +47,7 @@ impl Logins<'_> {
     }
 
     /// The kubeconfig of the login that runs this program. With a `data_dir`, only if that node issued it.
-    pub fn own(self, data_dir: Option<&Path>) -> Option<PathBuf> {
+    pub(crate) fn own(self, data_dir: Option<&Path>) -> Option<PathBuf> {
         self.find(&platform::login_name().filter(|_| !gaggle_base::platform::is_root())?, data_dir)
     }
 

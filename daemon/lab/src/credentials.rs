@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// The connection settings in a kubeconfig with one cluster and one user, for clients other than `kube`.
 pub struct Credentials {
-    pub server: http::Uri,
+    pub(crate) server: http::Uri,
     pub(crate) server_name: String,
     /// The cluster's certificate authority, in PEM.
     pub authority: Vec<u8>,

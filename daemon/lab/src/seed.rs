@@ -52,7 +52,7 @@ impl Seed {
     }
 
     /// A time between two, in whole milliseconds.
-    pub fn between(&mut self, least_ms: u64, max_ms: u64) -> Duration {
+    pub(crate) fn between(&mut self, least_ms: u64, max_ms: u64) -> Duration {
         Duration::from_millis(least_ms + self.next() % (max_ms - least_ms + 1))
     }
 

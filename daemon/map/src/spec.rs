@@ -208,8 +208,8 @@ pub(crate) enum BatchSize {
 /// A Kubernetes quantity, and its value.
 #[derive(Clone, Debug)]
 pub(crate) struct Amount {
-    pub text: String,
-    pub value: i128,
+    pub(crate) text: String,
+    pub(crate) value: i128,
 }
 
 pub(crate) struct NewClaim {

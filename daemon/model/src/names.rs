@@ -4,7 +4,7 @@ const LABEL_LENGTH: usize = 63;
 const SUBDOMAIN_LENGTH: usize = 253;
 
 /// RFC 1123 label: names of namespaces, containers, volumes.
-pub fn label(name: &str) -> Result<(), String> {
+pub(crate) fn label(name: &str) -> Result<(), String> {
     length(name, LABEL_LENGTH)?;
     if is_label(name) {
         return Ok(());
@@ -28,7 +28,7 @@ pub(crate) fn label_1035(name: &str) -> Result<(), String> {
 }
 
 /// RFC 1123 subdomain: names of most objects.
-pub fn subdomain(name: &str) -> Result<(), String> {
+pub(crate) fn subdomain(name: &str) -> Result<(), String> {
     length(name, SUBDOMAIN_LENGTH)?;
     if name.split('.').all(is_label) {
         return Ok(());

@@ -47,12 +47,12 @@ impl Problems {
         }
     }
 
-    pub fn required(&mut self, field: &str, why: &str) {
+    pub(crate) fn required(&mut self, field: &str, why: &str) {
         let message = if why.is_empty() { "Required value".into() } else { format!("Required value: {why}") };
         self.add("FieldValueRequired", field, message);
     }
 
-    pub fn invalid(&mut self, field: &str, value: &Value, why: &str) {
+    pub(crate) fn invalid(&mut self, field: &str, value: &Value, why: &str) {
         // The value may be long, and said of each of its parts.
         if self.is_full() {
             return;
@@ -60,21 +60,21 @@ impl Problems {
         self.add("FieldValueInvalid", field, format!("Invalid value: {value}: {why}"));
     }
 
-    pub fn unsupported(&mut self, field: &str, value: &str, supported: &[&str]) {
+    pub(crate) fn unsupported(&mut self, field: &str, value: &str, supported: &[&str]) {
         let supported: Vec<String> = supported.iter().map(|one| format!("{one:?}")).collect();
         let message = format!("Unsupported value: {value:?}: supported values: {}", supported.join(", "));
         self.add("FieldValueNotSupported", field, message);
     }
 
-    pub fn duplicate(&mut self, field: &str, value: &str) {
+    pub(crate) fn duplicate(&mut self, field: &str, value: &str) {
         self.add("FieldValueDuplicate", field, format!("Duplicate value: {value:?}"));
     }
 
-    pub fn unknown(&mut self, field: &str, value: &str) {
+    pub(crate) fn unknown(&mut self, field: &str, value: &str) {
         self.add("FieldValueNotFound", field, format!("Not found: {value:?}"));
     }
 
-    pub fn forbidden(&mut self, field: &str, why: &str) {
+    pub(crate) fn forbidden(&mut self, field: &str, why: &str) {
         self.add("FieldValueForbidden", field, format!("Forbidden: {why}"));
     }
 

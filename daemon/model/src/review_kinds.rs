@@ -16,7 +16,7 @@ pub struct Review {
     pub plural: &'static str,
     pub singular: &'static str,
     pub scope: Scope,
-    pub describe: Describe,
+    pub(crate) describe: Describe,
     pub question: Question,
 }
 

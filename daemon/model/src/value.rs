@@ -32,7 +32,7 @@ pub fn is_set(value: &Value, pointer: &str) -> bool {
 }
 
 /// An empty text, zero or false: what a plain field is in Go before anybody has set it.
-pub fn is_zero(value: &Value) -> bool {
+pub(crate) fn is_zero(value: &Value) -> bool {
     match value {
         Value::String(text) => text.is_empty(),
         Value::Number(number) => number.as_i64() == Some(0),

@@ -54,12 +54,12 @@ pub fn differing(
 /// A document with uncommitted changes.
 #[derive(Clone, Debug)]
 pub struct Ahead {
-    pub doc: String,
-    pub heads: Heads,
+    pub(crate) doc: String,
+    pub(crate) heads: Heads,
     /// Its committed heads at the time of the scan.
     pub adopted: Option<Heads>,
     /// The last committed object has since been deleted and recreated.
-    pub anew: bool,
+    pub(crate) anew: bool,
 }
 
 impl Ahead {

@@ -19,7 +19,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    pub fn is_reachable(&self) -> bool {
+    pub(crate) fn is_reachable(&self) -> bool {
         self.away.is_none()
     }
 }

@@ -49,7 +49,7 @@ impl Storage {
         .await
     }
 
-    pub async fn health(&self) -> Result<Health, Error> {
+    pub(crate) async fn health(&self) -> Result<Health, Error> {
         let (snapshot, peers) = (self.snapshot(), self.config.cluster.peers());
         blocking(move || {
             let records = Records(&snapshot);

@@ -300,11 +300,6 @@ impl Storage {
         self.answer(Some(node), link).await
     }
 
-    /// As [`Self::serve_node`], for an unknown node. What it stores is kept for the grace period even on a full disk.
-    pub async fn serve(&self, link: Box<dyn Connection>) -> io::Result<()> {
-        self.answer(None, link).await
-    }
-
     async fn answer(&self, peer: Option<NodeId>, mut link: Link) -> io::Result<()> {
         loop {
             match read(&mut link).await? {

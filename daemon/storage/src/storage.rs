@@ -97,12 +97,12 @@ impl Storage {
     }
 
     /// A short read of the local replica.
-    pub fn read<T>(&self, read: impl FnOnce(Records) -> T) -> T {
+    pub(crate) fn read<T>(&self, read: impl FnOnce(Records) -> T) -> T {
         self.config.view.read(|store| read(Records(store.objects())))
     }
 
     /// A copy of the local replica for long reads.
-    pub fn snapshot(&self) -> Snapshot {
+    pub(crate) fn snapshot(&self) -> Snapshot {
         self.read(|records| records.0.clone())
     }
 

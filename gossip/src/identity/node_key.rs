@@ -39,7 +39,7 @@ pub enum IdentityError {
 impl NodeKey {
     /// A key that is kept nowhere: for tests and for clients that are not nodes.
     #[must_use]
-    pub fn ephemeral() -> Self {
+    pub(crate) fn ephemeral() -> Self {
         Self(Keypair::generate_ed25519())
     }
 

@@ -73,7 +73,7 @@ impl Passphrase {
     ///
     /// # Errors
     /// Says what is wrong and what to do, without repeating the passphrase.
-    pub fn parse(text: &str, strength: Strength) -> Result<Self, PassphraseError> {
+    pub(crate) fn parse(text: &str, strength: Strength) -> Result<Self, PassphraseError> {
         let text = text.trim();
         if text.is_empty() {
             return Err(PassphraseError::Empty);

@@ -62,7 +62,7 @@ pub enum DocumentError {
 
 /// The desired content of a document.
 #[derive(Clone, Copy, Debug)]
-pub enum Target<'a> {
+pub(crate) enum Target<'a> {
     Object(&'a Value),
     /// Applies the difference between `before` and `after`, and keeps the rest.
     Edit {
@@ -78,7 +78,7 @@ pub enum Target<'a> {
 
 /// A change that was computed and not stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Prepared {
+pub(crate) struct Prepared {
     /// `None` if the document already has that content.
     pub change: Option<Vec<u8>>,
     pub heads: Heads,
@@ -124,7 +124,7 @@ pub struct Document {
 }
 
 impl Document {
-    pub fn new(incarnation: u32) -> Self {
+    pub(crate) fn new(incarnation: u32) -> Self {
         Self {
             incarnation,
             heads: Heads::new(),
@@ -138,13 +138,17 @@ impl Document {
     }
 
     /// An empty document, `steps` incarnations after this one, which knows what has ended.
-    pub fn later(&self, steps: u32) -> Result<Self, DocumentError> {
+    pub(crate) fn later(&self, steps: u32) -> Result<Self, DocumentError> {
         let next = Self::new(self.incarnation.checked_add(steps).ok_or(DocumentError::WornOut)?);
         Ok(Self { ended_before: self.ended().collect(), ..next })
     }
 
     /// A document as [`saved`](Self::saved), with its pending changes.
-    pub fn load(incarnation: u32, saved: &[u8], pending: &[impl AsRef<[u8]>]) -> Result<Self, DocumentError> {
+    pub(crate) fn load(
+        incarnation: u32,
+        saved: &[u8],
+        pending: &[impl AsRef<[u8]>],
+    ) -> Result<Self, DocumentError> {
         let (heads, doc) = match beginning::read(saved) {
             Some(first) => (vec![first.hash().0], OnceLock::new()),
             None => {
@@ -163,20 +167,20 @@ impl Document {
     }
 
     /// What [`load`](Self::load) takes.
-    pub fn saved(&self) -> &[u8] {
+    pub(crate) fn saved(&self) -> &[u8] {
         &self.saved
     }
 
-    pub fn pending(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn pending(&self) -> impl Iterator<Item = &[u8]> {
         self.pending.values().map(Change::raw_bytes)
     }
 
-    pub fn incarnation(&self) -> u32 {
+    pub(crate) fn incarnation(&self) -> u32 {
         self.incarnation
     }
 
     /// The hashes of the newest changes, sorted.
-    pub fn heads(&self) -> Heads {
+    pub(crate) fn heads(&self) -> Heads {
         self.heads.clone()
     }
 
@@ -199,7 +203,7 @@ impl Document {
     }
 
     /// Whether every one of these changes is in the document.
-    pub fn covers(&self, heads: &[[u8; 32]]) -> bool {
+    pub(crate) fn covers(&self, heads: &[[u8; 32]]) -> bool {
         heads.iter().all(|head| self.has(&ChangeHash(*head)))
     }
 
@@ -210,7 +214,7 @@ impl Document {
     }
 
     /// The object, `None` if it is deleted or its first change has not come yet.
-    pub fn value(&self, schema: &dyn Schema) -> Option<Value> {
+    pub(crate) fn value(&self, schema: &dyn Schema) -> Option<Value> {
         unflatten(&self.leaves(), schema)
     }
 
@@ -277,7 +281,7 @@ impl Document {
 
     /// The object, once for each concurrent creation; first as [`value`](Self::value) has it. Only objects with a UID can be told
     /// apart.
-    pub fn objects(&self, schema: &dyn Schema) -> Vec<Value> {
+    pub(crate) fn objects(&self, schema: &dyn Schema) -> Vec<Value> {
         const UID_IN_OBJECT: &str = "/metadata/uid";
         let Some(object) = self.value(schema) else { return Vec::new() };
         let own = object.pointer(UID_IN_OBJECT).and_then(Value::as_str).map(str::to_owned);
@@ -295,7 +299,7 @@ impl Document {
 
     /// The fields set concurrently to different values, except conflicts that already existed at `since`. The document's value is
     /// `kept`; it is the same on every node with the same changes.
-    pub fn conflicts(&self, since: &[[u8; 32]]) -> Vec<Conflict> {
+    pub(crate) fn conflicts(&self, since: &[[u8; 32]]) -> Vec<Conflict> {
         let since: Vec<ChangeHash> = since.iter().map(|head| ChangeHash(*head)).collect();
         let known = |path: &str| {
             let before = if since.is_empty() || !since.iter().all(|head| self.has(head)) {
@@ -330,7 +334,7 @@ impl Document {
     }
 
     /// Whether it has no content. Pending changes do not count.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.heads.is_empty()
     }
 
@@ -343,7 +347,7 @@ impl Document {
     }
 
     /// The change that brings the document to `target`, made by `author`.
-    pub fn prepare(
+    pub(crate) fn prepare(
         &self,
         author: &str,
         target: Target<'_>,
@@ -495,7 +499,7 @@ impl Document {
 
     /// The changes that a side with these heads lacks, in an order that it can apply, until `budget` bytes are
     /// reached (at least one); and whether these are all.
-    pub fn since(&self, heads: &[[u8; 32]], budget: usize) -> (Vec<Vec<u8>>, bool) {
+    pub(crate) fn since(&self, heads: &[[u8; 32]], budget: usize) -> (Vec<Vec<u8>>, bool) {
         if self.is_packed() {
             let lacks = !self.heads.iter().all(|head| heads.contains(head));
             return (lacks.then(|| self.saved.clone()).into_iter().collect(), true);

@@ -10,7 +10,7 @@ const HEADER_BYTES: usize = 6;
 /// The largest single automerge change: an object of 3 MiB with the paths of its fields.
 pub(crate) const MAX_CHANGE_BYTES: usize = 4 * 1024 * 1024;
 /// The largest frame: any one change fits, with the header.
-pub const MAX_FRAME_BYTES: usize = MAX_CHANGE_BYTES + 64;
+pub(crate) const MAX_FRAME_BYTES: usize = MAX_CHANGE_BYTES + 64;
 /// The most changes in one frame, so that a frame of empty changes stays cheap.
 pub(crate) const MAX_CHANGES: usize = 4096;
 

@@ -36,7 +36,7 @@ mod samples;
 mod tests;
 
 pub use document::{Conflict, DocumentError};
-pub use frame::{FrameError, MAX_FRAME_BYTES};
+pub use frame::FrameError;
 pub use schema::{KeyField, KubernetesLists, Schema};
 pub use state::{PrepareError, Wanted};
 pub use store::StoreError;
@@ -95,7 +95,7 @@ pub struct Beyond {
 
 /// A node's version of a document, which a peer answers with the missing changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Want {
+pub(crate) struct Want {
     pub key: DocKey,
     /// 0: nothing.
     pub incarnation: u32,
@@ -291,7 +291,7 @@ impl Intent {
     }
 
     /// Merges a change into the key's document; on disk when this returns. In any order, any number of times.
-    pub async fn apply(&self, key: &str, change: &[u8]) -> Result<Heads, IntentError> {
+    pub(crate) async fn apply(&self, key: &str, change: &[u8]) -> Result<Heads, IntentError> {
         let frames = vec![(key.to_owned(), change.to_vec())];
         self.apply_many(frames).await?.pop().unwrap_or(Err(IntentError::Stopped))
     }

@@ -8,9 +8,9 @@ use serde_json::Value;
 /// One field of a list's merge key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyField {
-    pub name: &'static str,
+    pub(crate) name: &'static str,
     /// What the field means where it is not written.
-    pub default: Option<&'static str>,
+    pub(crate) default: Option<&'static str>,
 }
 
 const fn field(name: &'static str) -> KeyField {

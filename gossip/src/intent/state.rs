@@ -46,7 +46,7 @@ pub enum State {
 
 /// What is known of a key without its document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Standing {
+pub(crate) enum Standing {
     Live,
     /// Its first change has not come yet.
     Partial,
@@ -71,7 +71,7 @@ pub enum PrepareError {
 }
 
 impl State {
-    pub fn incarnation(&self) -> u32 {
+    pub(crate) fn incarnation(&self) -> u32 {
         match self {
             Self::Document(document) => document.incarnation(),
             Self::Tombstoned { incarnation, .. } => *incarnation,
@@ -79,7 +79,7 @@ impl State {
     }
 
     /// A tombstone has none.
-    pub fn heads(&self) -> Heads {
+    pub(crate) fn heads(&self) -> Heads {
         match self {
             Self::Document(document) => document.heads(),
             Self::Tombstoned { .. } => Heads::new(),
@@ -91,7 +91,7 @@ impl State {
         mark::marked(self.incarnation(), self.heads())
     }
 
-    pub fn value(&self, schema: &dyn Schema) -> Option<Value> {
+    pub(crate) fn value(&self, schema: &dyn Schema) -> Option<Value> {
         match self {
             Self::Document(document) => document.value(schema),
             Self::Tombstoned { .. } => None,
@@ -104,7 +104,7 @@ impl State {
     }
 
     /// What is known of the key without the document.
-    pub fn standing(&self) -> Standing {
+    pub(crate) fn standing(&self) -> Standing {
         match self {
             Self::Tombstoned { at_ms, .. } => Standing::Tombstoned { at_ms: *at_ms },
             Self::Document(document) => match document.deleted_at_ms() {

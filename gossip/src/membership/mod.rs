@@ -47,10 +47,10 @@ const COMMANDS: usize = 4;
 #[derive(Clone, Debug)]
 pub struct MembershipConfig {
     /// How often this node speaks to three others, in a small cluster. In a large one it speaks less often.
-    pub interval: Duration,
+    pub(crate) interval: Duration,
     /// Silence after which a connected node is dead, in a small cluster. One that is not connected is dead after
     /// half of it, one that is known to be slow after at most four times as much.
-    pub patience: Duration,
+    pub(crate) patience: Duration,
     /// How long the dead stay on the roll. For the second half of it they are not told on any more.
     pub(crate) dead_kept: Duration,
 }
@@ -69,7 +69,8 @@ impl MembershipConfig {
 
     /// For several nodes in one process.
     #[must_use]
-    pub fn local() -> Self {
+    #[cfg(test)]
+    pub(crate) fn local() -> Self {
         Self {
             interval: Duration::from_millis(50),
             patience: Duration::from_secs(1),

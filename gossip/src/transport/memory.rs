@@ -108,7 +108,8 @@ impl MemoryHub {
     }
 
     /// Joins two nodes again.
-    pub fn heal(&self, a: PeerId, b: PeerId) {
+    #[cfg(test)]
+    pub(crate) fn heal(&self, a: PeerId, b: PeerId) {
         let mut network = self.lock();
         network.cuts.remove(&link(a, b));
         network.tell();

@@ -47,7 +47,8 @@ pub use rekey_notices::fetch_rekey_notices;
 pub use relay::MAX_RELAYS;
 pub(crate) use relay::{PROTOCOL as RELAY_PROTOCOL, Routes};
 pub use release::{OLDEST_PEER, Outdated};
-pub use stream::{Acceptor, Stream, read_frame, write_frame};
+pub use stream::{Acceptor, Stream};
+pub(crate) use stream::{read_frame, write_frame};
 
 /// Refusals of one machine within this time are logged once.
 const REPEATED_WITHIN: Duration = Duration::from_secs(60);
@@ -97,7 +98,7 @@ pub struct Refusal {
     pub direction: Direction,
     pub at: SystemTime,
     /// A sentence for the user; also what `Display` shows.
-    pub why: String,
+    pub(crate) why: String,
 }
 
 impl Refusal {

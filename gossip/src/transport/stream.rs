@@ -106,7 +106,7 @@ impl Acceptor {
     }
 
     /// Takes the protocol back; when this returns it can be accepted anew.
-    pub async fn close(mut self) {
+    pub(crate) async fn close(mut self) {
         self.pump.abort();
         let _ = (&mut self.pump).await;
     }
@@ -147,7 +147,7 @@ async fn pump(mut inbound: BoxStream<'static, (PeerId, Stream)>, queue: mpsc::Se
 ///
 /// # Errors
 /// When the stream fails, or the frame is longer than four bytes can say.
-pub async fn write_frame(stream: &mut (impl AsyncWrite + Unpin), frame: &[u8]) -> io::Result<()> {
+pub(crate) async fn write_frame(stream: &mut (impl AsyncWrite + Unpin), frame: &[u8]) -> io::Result<()> {
     let length = u32::try_from(frame.len()).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
     // One write, so that a small frame is one packet.
     let mut bytes = Vec::with_capacity(frame.len() + 4);
@@ -161,7 +161,10 @@ pub async fn write_frame(stream: &mut (impl AsyncWrite + Unpin), frame: &[u8]) -
 ///
 /// # Errors
 /// `InvalidData` for a longer frame, before anything is allocated for it.
-pub async fn read_frame(stream: &mut (impl AsyncRead + Unpin), most: usize) -> io::Result<Option<Vec<u8>>> {
+pub(crate) async fn read_frame(
+    stream: &mut (impl AsyncRead + Unpin),
+    most: usize,
+) -> io::Result<Option<Vec<u8>>> {
     let mut length = [0u8; 4];
     match stream.read_exact(&mut length).await {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),

@@ -38,7 +38,7 @@ impl<'a> Ledger<'a> {
     }
 
     /// Completes a pod, checks it, and charges it. Nothing is charged if it is refused.
-    pub fn admit(&mut self, pod: &mut Pod) -> Result<(), String> {
+    pub(crate) fn admit(&mut self, pod: &mut Pod) -> Result<(), String> {
         super::check_account(self.store, pod)?;
         super::complete(self.store, pod)?;
         super::security::check(self.store, pod)?;

@@ -53,7 +53,7 @@ impl Held {
     }
 
     /// Adds what a Service of this `spec` has.
-    pub fn add(&mut self, spec: &Value) {
+    pub(crate) fn add(&mut self, spec: &Value) {
         self.cluster_ips.extend(cluster_ip(spec).filter(|_| needs_cluster_ip(spec)));
         self.node_ports.extend(ports(spec).iter().filter_map(node_port).filter(|_| needs_node_ports(spec)));
     }
@@ -148,7 +148,7 @@ fn check(spec: &Value, before: &Value, others: &Held) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// None is left. What could be given is given.
-pub fn give(key: &Key, spec: &mut Value, held: &mut Held) -> Result<(), Refusal> {
+pub(crate) fn give(key: &Key, spec: &mut Value, held: &mut Held) -> Result<(), Refusal> {
     held.add(spec);
     let digest = Sha256::digest(key.to_string());
     let start = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);

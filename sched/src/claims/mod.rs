@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 pub const CLAIMS: Resource = Resource::fixed("persistentvolumeclaims");
 pub const VOLUMES: Resource = Resource::fixed("persistentvolumes");
-pub const CLASSES: Resource = Resource::fixed("storageclasses.storage.k8s.io");
+pub(crate) const CLASSES: Resource = Resource::fixed("storageclasses.storage.k8s.io");
 
 /// The built-in class of volumes that any node can mount.
 pub const SHARED_CLASS: &str = "shared";

@@ -42,7 +42,7 @@ pub struct Contents {
 /// A local volume that is Released and has the policy Delete.
 pub struct Released {
     volume: Volume,
-    pub node: String,
+    pub(crate) node: String,
     pub handle: String,
     pub kept: Option<Kept>,
 }

@@ -135,17 +135,11 @@ pub fn without_finalizer(key: &Key, object: &Object, finalizer: &str) -> Option<
     Some(edit_object(key, object, |value| set_list(value, &["metadata", "finalizers"], &rest)))
 }
 
-/// Whether a terminating object may be removed now: no finalizer holds it, and no agent has to stop it first.
-pub fn removable(key: &Key, object: &Object) -> bool {
-    let waits_for_agent = key.resource == PODS && is_bound(object) && !object.is_finished();
-    object.is_terminating() && !is_held(key, object) && !waits_for_agent
-}
-
 pub fn has_finalizer(object: &Object, finalizer: &str) -> bool {
     finalizers(object).any(|name| name == finalizer)
 }
 
-pub fn finalizers(object: &Object) -> impl Iterator<Item = &str> {
+pub(crate) fn finalizers(object: &Object) -> impl Iterator<Item = &str> {
     metadata(object, "finalizers").as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 

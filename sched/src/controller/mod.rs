@@ -46,7 +46,7 @@ pub(crate) mod harness;
 pub use access::AccessController;
 pub use garbage::scope::OF_CLUSTER;
 pub use job::unlist_disrupted;
-pub use pods::{DISRUPTION_TARGET, is_batch, is_finished, is_ready, qos_class, says_ready};
+pub use pods::{DISRUPTION_TARGET, is_batch, is_finished, qos_class, says_ready};
 pub use replicaset::DELETION_COST;
 
 use crate::state::{Change, Key, Store, Txn, Write};
@@ -108,7 +108,7 @@ impl Plan {
     }
 
     /// Adds what another plan wants.
-    pub fn merge(&mut self, other: Plan) {
+    pub(crate) fn merge(&mut self, other: Plan) {
         self.writes.extend(other.writes);
         self.apart.extend(other.apart);
         self.events.extend(other.events);

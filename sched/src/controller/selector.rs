@@ -12,7 +12,7 @@ pub fn matches(selector: &LabelSelector, labels: &Labels) -> bool {
 }
 
 /// Whether the selector asks for nothing, so that everything would match.
-pub fn is_empty(selector: &LabelSelector) -> bool {
+pub(crate) fn is_empty(selector: &LabelSelector) -> bool {
     selector.match_labels.as_ref().is_none_or(BTreeMap::is_empty)
         && selector.match_expressions.as_ref().is_none_or(Vec::is_empty)
 }

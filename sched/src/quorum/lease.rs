@@ -139,7 +139,7 @@ pub struct PromiseRecord {
     /// Promises in up to [`LEFT`] other groups, most recently left last. A node may return to a group, and must remember which
     /// epoch it promised there.
     #[serde(default)]
-    pub left: Vec<Left>,
+    pub(crate) left: Vec<Left>,
 }
 
 /// A cluster has one group, or a few during a partition. Beyond this limit, the group left first is forgotten.
@@ -147,7 +147,7 @@ const LEFT: usize = 16;
 
 /// A node's promises in a group that it has left.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Left {
+pub(crate) struct Left {
     pub group: String,
     /// The epoch whose leader got leases last.
     pub given: u64,
@@ -186,7 +186,7 @@ impl PromiseRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
     pub epoch: u64,
-    pub to: String,
+    pub(crate) to: String,
 }
 
 /// Why a node gives a leader no lease.

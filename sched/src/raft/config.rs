@@ -115,10 +115,10 @@ impl std::fmt::Debug for Gate {
 pub struct Timings {
     /// How often a leader speaks to each voter that has answered what it said last. While nothing is appended, it speaks
     /// three times per lease if that is less often.
-    pub heartbeat: Duration,
+    pub(crate) heartbeat: Duration,
     /// A voter that has heard its leader this recently votes for nobody else. On a network that lets it wait longer as a rule,
     /// it waits longer; see [`super::status::Pulse::patience`].
-    pub lease: Duration,
+    pub(crate) lease: Duration,
     /// A voter that has heard no leader for the lease and a random part of this asks for votes.
     pub(crate) election_spread: Duration,
     /// Without a sign of a quorum for this long, there is none.
@@ -140,17 +140,6 @@ impl Timings {
             quorum_timeout: Duration::from_millis(1500),
             propose_deadline: Duration::from_secs(5),
             change_deadline: Duration::from_secs(10),
-        }
-    }
-
-    /// For several nodes on one machine.
-    pub fn local() -> Self {
-        Self {
-            heartbeat: Duration::from_millis(50),
-            lease: Duration::from_millis(250),
-            election_spread: Duration::from_millis(200),
-            quorum_timeout: Duration::from_millis(600),
-            ..Self::lan()
         }
     }
 }

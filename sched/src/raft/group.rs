@@ -12,7 +12,7 @@ use super::machine::Machine;
 use super::network::{Links, Network};
 use super::proposer::{self, Proposal, ProposeError};
 use super::snapshot::{SnapshotError, SnapshotFault, SnapshotFile};
-use super::status::{Pulse, Role, Status, derive};
+use super::status::{Pulse, Status, derive};
 use super::storage::{Storage, off_thread};
 use super::types::{Ballot, GroupId, Meta, Raft, RaftPeer, node_id};
 use crate::quorum::TenureRules;
@@ -447,11 +447,6 @@ impl Group {
     pub fn learns(&self) -> bool {
         let (metrics, me) = (self.inner.raft.metrics(), self.inner.config.id());
         metrics.borrow().membership_config.membership().learner_ids().any(|id| id == me)
-    }
-
-    /// Whether this node's own log says that it votes.
-    pub fn votes(&self) -> bool {
-        self.inner.status.borrow().role != Role::Learner
     }
 }
 

@@ -15,7 +15,7 @@ const MAX_WORD_BYTES: u64 = 64 << 10;
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use the saved replica {}; delete it to fetch the state from the voters", path.display())]
 pub struct PersistError {
-    pub path: PathBuf,
+    pub(crate) path: PathBuf,
     #[source]
     pub source: PersistFault,
 }
@@ -52,9 +52,9 @@ pub fn load_promises(path: &Path) -> Result<Option<PromiseRecord>, PromiseFileEr
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use this node's stored promise ({})", path.display())]
 pub struct PromiseFileError {
-    pub path: PathBuf,
+    pub(crate) path: PathBuf,
     #[source]
-    pub source: PersistFault,
+    pub(crate) source: PersistFault,
 }
 
 #[cfg(test)]

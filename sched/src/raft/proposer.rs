@@ -69,10 +69,10 @@ impl From<ProposeError> for Unavailable {
 pub(super) type Answer = Result<Result<Applied, Refused>, ProposeError>;
 
 pub(super) struct Proposal {
-    pub txn: Txn,
+    pub(crate) txn: Txn,
     /// Encoded size.
-    pub bytes: usize,
-    pub answer: oneshot::Sender<Answer>,
+    pub(crate) bytes: usize,
+    pub(crate) answer: oneshot::Sender<Answer>,
 }
 
 /// Writes batch after batch, until the group stops or nobody can propose any more.

@@ -29,13 +29,13 @@ const KIND: &[u8] = b"raft snapshot";
 #[derive(Debug, thiserror::Error)]
 #[error("the snapshot {} cannot be used", path.display())]
 pub struct SnapshotError {
-    pub path: PathBuf,
+    pub(crate) path: PathBuf,
     #[source]
-    pub source: SnapshotFault,
+    pub(crate) source: SnapshotFault,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum SnapshotFault {
+pub(crate) enum SnapshotFault {
     #[error("reading or writing failed")]
     Io(#[from] io::Error),
     #[error("its content cannot be read")]

@@ -30,7 +30,7 @@ pub(super) fn node_id(peer: &str) -> NodeId {
 /// log's cache, replication and the state machine each hold it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Batch {
-    pub txns: Arc<Vec<Txn>>,
+    pub(crate) txns: Arc<Vec<Txn>>,
 }
 
 /// What became of each transaction of a batch, in order.

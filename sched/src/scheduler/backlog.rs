@@ -19,10 +19,10 @@ use std::sync::Arc;
 /// Orders pods by priority and then by age. [`Turns`] adds fair shares to that.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
-    pub priority: Reverse<i32>,
+    pub(crate) priority: Reverse<i32>,
     created: Option<Time>,
-    pub key: Key,
-    pub share: Share,
+    pub(crate) key: Key,
+    pub(crate) share: Share,
 }
 
 pub(super) type ClassId = Arc<str>;

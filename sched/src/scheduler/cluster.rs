@@ -51,8 +51,8 @@ pub(super) struct Machine {
 /// for all of them.
 #[derive(Debug)]
 pub(super) struct Kind {
-    pub one: Arc<Demand>,
-    pub count: i64,
+    pub(crate) one: Arc<Demand>,
+    pub(crate) count: i64,
 }
 
 impl Machine {

@@ -39,17 +39,17 @@ impl HostPort {
 /// A pod as the scheduler sees it.
 #[derive(Clone, Debug)]
 pub(super) struct Demand {
-    pub key: Key,
-    pub pod: Arc<Pod>,
-    pub labels: Labels,
+    pub(crate) key: Key,
+    pub(crate) pod: Arc<Pod>,
+    pub(crate) labels: Labels,
     pub(crate) controller_uid: Option<String>,
-    pub requests: Amounts,
-    pub ports: BTreeSet<HostPort>,
+    pub(crate) requests: Amounts,
+    pub(crate) ports: BTreeSet<HostPort>,
     /// As engines list them.
-    pub images: BTreeSet<String>,
-    pub required_paths: Vec<String>,
+    pub(crate) images: BTreeSet<String>,
+    pub(crate) required_paths: Vec<String>,
     /// Set just before a node is chosen; see [`super::avoid`].
-    pub avoided: BTreeSet<String>,
+    pub(crate) avoided: BTreeSet<String>,
     /// For comparing nodes only: with a figure for pods that request nothing.
     pub(crate) assumed_cpu: i64,
     pub(crate) assumed_memory: i64,

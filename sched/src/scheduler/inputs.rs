@@ -38,9 +38,9 @@ pub(super) enum Blocked {
 
 /// A piece, and the bytes of its file that it stands for.
 pub(super) struct Sample {
-    pub hash: Hash,
-    pub bytes: u64,
-    pub holders: Vec<NodeId>,
+    pub(crate) hash: Hash,
+    pub(crate) bytes: u64,
+    pub(crate) holders: Vec<NodeId>,
 }
 
 impl Sample {
@@ -56,9 +56,9 @@ impl Sample {
 
 #[derive(Default)]
 pub(super) struct Inputs {
-    pub samples: Vec<Sample>,
+    pub(crate) samples: Vec<Sample>,
     /// Lines of [`READS`] that lie in no shared or served volume.
-    pub unshared: Vec<String>,
+    pub(crate) unshared: Vec<String>,
 }
 
 /// What a pod does about a file of which no running node has a copy.

@@ -187,7 +187,7 @@ impl<V: Clone> ByKey<V> {
     }
 
     /// What was there before.
-    pub fn insert(&mut self, key: &Key, value: V) -> Option<V> {
+    pub(crate) fn insert(&mut self, key: &Key, value: V) -> Option<V> {
         if let Some(names) = self.groups.get_mut(&key.resource).and_then(|it| it.get_mut(&key.namespace)) {
             return names.set(&key.name, Some(value));
         }
@@ -198,7 +198,7 @@ impl<V: Clone> ByKey<V> {
     }
 
     /// What was there.
-    pub fn remove(&mut self, key: &Key) -> Option<V> {
+    pub(crate) fn remove(&mut self, key: &Key) -> Option<V> {
         let namespaces = self.groups.get_mut(&key.resource)?;
         let names = namespaces.get_mut(&key.namespace)?;
         let removed = names.set(&key.name, None);
@@ -216,7 +216,7 @@ impl<V: Clone> ByKey<V> {
     }
 
     /// Those of a resource, in one namespace or in all.
-    pub fn of<'a>(
+    pub(crate) fn of<'a>(
         &'a self,
         resource: &Resource,
         namespace: Option<&'a str>,
@@ -224,23 +224,18 @@ impl<V: Clone> ByKey<V> {
         self.slots_of(resource, namespace).map(|(place, value)| (place, value.cached()))
     }
 
-    /// The names and values of one resource and namespace, from `first` on.
-    pub fn starting_at<'a>(&'a self, first: &Key) -> impl Iterator<Item = (&'a str, &'a V)> + use<'a, V> {
-        self.slots_starting_at(first).map(|(name, value)| (name, value.cached()))
-    }
-
     /// The namespaces in which a resource has values.
-    pub fn namespaces(&self, resource: &Resource) -> impl Iterator<Item = &str> + use<'_, V> {
+    pub(crate) fn namespaces(&self, resource: &Resource) -> impl Iterator<Item = &str> + use<'_, V> {
         self.groups.get(resource).into_iter().flat_map(BTreeMap::keys).map(String::as_str)
     }
 
     /// How many there are of a resource. Nothing is looked through for it.
-    pub fn count(&self, resource: &Resource) -> usize {
+    pub(crate) fn count(&self, resource: &Resource) -> usize {
         self.groups.get(resource).map_or(0, |namespaces| namespaces.values().map(Group::len).sum())
     }
 
     /// Every resource of which there is something.
-    pub fn resources(&self) -> impl Iterator<Item = &Resource> {
+    pub(crate) fn resources(&self) -> impl Iterator<Item = &Resource> {
         self.groups.keys()
     }
 }

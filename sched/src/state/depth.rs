@@ -5,7 +5,7 @@ use serde_json::Value;
 
 /// How deep an object of a transaction may be nested. Clients' bodies are read to 128 levels, controllers add few of their own, and
 /// what is kept on disk is read to 1024.
-pub const MAX_DEPTH: usize = 256;
+pub(crate) const MAX_DEPTH: usize = 256;
 
 /// How many levels `value` has: 0 for one that holds no other.
 pub fn levels(value: &Value) -> usize {

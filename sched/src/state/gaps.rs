@@ -19,7 +19,7 @@ struct Gap {
 
 /// Revisions that may have been ordered once and are not part of this order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Gaps {
+pub(crate) struct Gaps {
     /// Oldest first.
     list: Vec<Gap>,
     /// Up to which nothing is known any more.

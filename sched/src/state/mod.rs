@@ -18,8 +18,9 @@ mod txn;
 mod view;
 
 pub use by_key::{ByKey, Place};
-pub use depth::{MAX_DEPTH, levels};
-pub use gaps::Gaps;
+pub(crate) use depth::MAX_DEPTH;
+pub use depth::levels;
+pub(crate) use gaps::Gaps;
 #[cfg(test)]
 pub(crate) use history::HISTORY_LIMIT;
 pub use key::{Key, Resource, resource_of};

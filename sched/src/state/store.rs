@@ -41,15 +41,15 @@ pub struct Expired {
 /// Everything in a store but its history.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Snapshot {
-    pub revision: Revision,
+    pub(crate) revision: Revision,
     pub objects: Vec<(Key, Revision, Value)>,
-    pub adopted: Vec<(Key, Heads)>,
+    pub(crate) adopted: Vec<(Key, Heads)>,
     /// Transactions that were ordered lately, oldest first.
-    pub ordered: Vec<(TxnId, Revision)>,
+    pub(crate) ordered: Vec<(TxnId, Revision)>,
     #[serde(default)]
-    pub term: u64,
+    pub(crate) term: u64,
     #[serde(default)]
-    pub gaps: Gaps,
+    pub(crate) gaps: Gaps,
 }
 
 /// Which group's order a store holds, and the how-manieth founding of that group.
@@ -66,12 +66,12 @@ pub struct Claim(u64);
 /// A consistent copy of a store that shares its content, to be encoded without holding a lock.
 #[derive(Clone, Debug)]
 pub struct Frozen {
-    pub revision: Revision,
+    pub(crate) revision: Revision,
     pub objects: ByKey<Arc<Object>>,
     pub adopted: ByKey<Arc<Heads>>,
-    pub ordered: Vec<(TxnId, Revision)>,
-    pub term: u64,
-    pub gaps: Gaps,
+    pub(crate) ordered: Vec<(TxnId, Revision)>,
+    pub(crate) term: u64,
+    pub(crate) gaps: Gaps,
 }
 
 /// Objects by key, with indexes by owner and by node.
@@ -215,7 +215,7 @@ impl Store {
 
     /// Takes the right to write for as long as this node votes: a follower that has not noticed yet must not apply
     /// a change a second time.
-    pub fn own(&mut self) {
+    pub(crate) fn own(&mut self) {
         self.claim += 1;
         self.owned = true;
     }
@@ -232,7 +232,7 @@ impl Store {
     }
 
     /// Takes the right to write from another follower; `None` while this node votes.
-    pub fn claim(&mut self) -> Option<Claim> {
+    pub(crate) fn claim(&mut self) -> Option<Claim> {
         if self.owned {
             return None;
         }

@@ -18,7 +18,7 @@ pub struct Shown {
     /// Whose order the view holds; revisions of two groups do not compare.
     pub group: Option<String>,
     /// `None`: there is no such object.
-    pub revision: Option<Revision>,
+    pub(crate) revision: Option<Revision>,
 }
 
 impl Shown {
@@ -53,7 +53,7 @@ impl Default for View {
 }
 
 impl View {
-    pub fn new(store: Store) -> Self {
+    pub(crate) fn new(store: Store) -> Self {
         let revision = watch::Sender::new(store.revision());
         Self {
             store: Arc::new(RwLock::new(store)),
@@ -114,7 +114,7 @@ impl View {
     }
 
     /// See [`Store::generation`]: a watch ends (and lists again) when this changes.
-    pub fn generation(&self) -> u64 {
+    pub(crate) fn generation(&self) -> u64 {
         self.read(Store::generation)
     }
 

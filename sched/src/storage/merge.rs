@@ -15,7 +15,7 @@ use std::collections::HashSet;
 pub const CONFLICTS_PREFIX: &str = ".merged-";
 
 /// The next transaction that brings files of `old` into `current`; none once all are there.
-pub fn merge(old: &Store, current: &Store) -> Vec<Txn> {
+pub(crate) fn merge(old: &Store, current: &Store) -> Vec<Txn> {
     let (source, target) = (Records(old.objects()), Records(current.objects()));
     let (old_clock, clock) = (source.clock(), target.clock());
     if clock.contains_all(&old_clock) {

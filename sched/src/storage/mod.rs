@@ -29,7 +29,8 @@ pub use deleted::DeletedVolume;
 pub use draft::Draft;
 pub use limits::{DEFAULT_MEMORY_CAP_LABEL, Limits};
 pub use locks::{Lock, LockFamily, LockMode, LockTable};
-pub use merge::{CONFLICTS_PREFIX, merge};
+pub use merge::CONFLICTS_PREFIX;
+pub(crate) use merge::merge;
 pub use mirror::mirror;
 pub use options::{COPIES_ANNOTATION, DURABILITY_ANNOTATION, Durability, OptionError, parse_copies};
 pub use record::{
@@ -60,7 +61,7 @@ pub const INLINE_BYTES: usize = 512;
 /// The files, directories and links that any cluster can have. Its [`Limits`] may be higher.
 pub const MAX_FILES: usize = 250_000;
 /// The same for pieces.
-pub const MAX_PIECES: usize = 500_000;
+pub(crate) const MAX_PIECES: usize = 500_000;
 /// Extents per file, so that its inode and piece records fit one transaction.
 pub const MAX_EXTENTS: usize = 16_384;
 pub const MAX_FILE_BYTES: u64 = MAX_EXTENTS as u64 * PIECE_BYTES as u64;

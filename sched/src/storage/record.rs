@@ -146,7 +146,7 @@ pub struct Version {
 pub struct Clock(pub(super) BTreeMap<u64, u64>);
 
 impl Clock {
-    pub fn contains(&self, version: Version) -> bool {
+    pub(crate) fn contains(&self, version: Version) -> bool {
         self.0.get(&version.writer).copied().unwrap_or(0) >= version.number
     }
 

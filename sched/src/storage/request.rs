@@ -124,18 +124,6 @@ impl FileOp {
             Self::Remove { .. } | Self::Rename { .. } | Self::SetAttributes { .. } | Self::Confirm => &[],
         }
     }
-
-    /// The inode that the operation creates or changes.
-    pub fn ino(&self) -> Option<Ino> {
-        match self {
-            Self::Create { inode, .. } | Self::Install { inode, .. } => Some(inode.ino),
-            Self::SetAttributes { ino, .. }
-            | Self::SetContent { ino, .. }
-            | Self::Append { ino, .. }
-            | Self::Join { ino, .. } => Some(*ino),
-            Self::Remove { .. } | Self::Rename { .. } | Self::Confirm => None,
-        }
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// Clients send this as `status.action` in an update of a Workflow. It is carried out, not stored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub enum Action {
+pub(crate) enum Action {
     /// Ends the Suspend nodes that the selector matches, or all of them.
     Resume { selector: String },
     /// Supplies outputs to Suspend nodes and, with a phase, ends them.

@@ -1,15 +1,15 @@
 //! Limits that keep one workflow from exhausting the leader.
 
 /// Nested template calls, as in Argo.
-pub const MAX_DEPTH: u32 = 100;
-pub const MAX_NODES: u64 = 200_000;
+pub(crate) const MAX_DEPTH: u32 = 100;
+pub(crate) const MAX_NODES: u64 = 200_000;
 /// Parameters, results and loop items of one workflow together. Every node holds them in memory.
 pub(crate) const MAX_WORKFLOW_BYTES: u64 = 128 << 20;
 pub(crate) const MAX_ITEMS: usize = 100_000;
 /// Tasks or steps in one template.
-pub const MAX_TASKS: usize = 5_000;
+pub(crate) const MAX_TASKS: usize = 5_000;
 /// Unfinished pods of one workflow. Further tasks wait.
-pub const MAX_PODS: u64 = 1_000;
+pub(crate) const MAX_PODS: u64 = 1_000;
 /// Unfinished nodes of one workflow, beyond which each loop runs one item at a time.
 pub(crate) const MAX_OPEN_NODES: u64 = 5_000;
 /// The inputs or the outputs of one node, a pod, or a loop's items.

@@ -20,7 +20,7 @@ pub enum SeriesKind {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Series {
-    pub name: String,
+    pub(crate) name: String,
     pub help: String,
     pub labels: BTreeMap<String, String>,
     pub kind: SeriesKind,
@@ -30,8 +30,8 @@ pub struct Series {
     /// Upper bounds with their cumulative counts.
     pub buckets: Vec<(f64, u64)>,
     /// A realtime gauge counts the seconds since this moment, while the workflow with this uid runs.
-    pub running: Option<(Millis, String)>,
-    pub updated: Millis,
+    pub(crate) running: Option<(Millis, String)>,
+    pub(crate) updated: Millis,
 }
 
 /// All series by name, with their values at `now`. A name has the type of its latest series.

@@ -10,7 +10,7 @@ pub const API_VERSION: &str = "argoproj.io/v1alpha1";
 pub(crate) const CONTROLLER: &str = "workflow-controller";
 
 pub const WORKFLOWS: Resource = Resource::fixed("workflows.argoproj.io");
-pub const TEMPLATES: Resource = Resource::fixed("workflowtemplates.argoproj.io");
+pub(crate) const TEMPLATES: Resource = Resource::fixed("workflowtemplates.argoproj.io");
 pub(crate) const CLUSTER_TEMPLATES: Resource = Resource::fixed("clusterworkflowtemplates.argoproj.io");
 pub const CRON_WORKFLOWS: Resource = Resource::fixed("cronworkflows.argoproj.io");
 pub(crate) const PODS: Resource = Resource::fixed("pods");
@@ -19,7 +19,7 @@ pub(crate) const BUDGETS: Resource = Resource::fixed("poddisruptionbudgets.polic
 pub(crate) const CONFIG_MAPS: Resource = Resource::fixed("configmaps");
 
 pub const WORKFLOW: &str = "workflows.argoproj.io/workflow";
-pub const PHASE: &str = "workflows.argoproj.io/phase";
+pub(crate) const PHASE: &str = "workflows.argoproj.io/phase";
 pub const COMPLETED: &str = "workflows.argoproj.io/completed";
 pub(crate) const CRON_WORKFLOW: &str = "workflows.argoproj.io/cron-workflow";
 pub(crate) const TEMPLATE: &str = "workflows.argoproj.io/workflow-template";

@@ -17,9 +17,9 @@ pub const RUNS: Resource = Resource::fixed("workflowruns.gaggle.dev");
 pub const NODES: Resource = Resource::fixed("workflownodes.gaggle.dev");
 /// Written once: a workflow's program, and the items of its loops.
 pub(crate) const CONSTANTS: Resource = Resource::fixed("workflowconstants.gaggle.dev");
-pub const LOCKS: Resource = Resource::fixed("workflowlocks.gaggle.dev");
+pub(crate) const LOCKS: Resource = Resource::fixed("workflowlocks.gaggle.dev");
 /// One per time series. No workflow owns them.
-pub const METRICS: Resource = Resource::fixed("workflowmetrics.gaggle.dev");
+pub(crate) const METRICS: Resource = Resource::fixed("workflowmetrics.gaggle.dev");
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
@@ -65,7 +65,7 @@ pub enum Kind {
 
 impl Kind {
     /// Whether `status.progress` counts it.
-    pub fn is_work(self) -> bool {
+    pub(crate) fn is_work(self) -> bool {
         matches!(self, Self::Pod | Self::Suspend | Self::Http | Self::Resource | Self::Data)
     }
 }
@@ -73,7 +73,7 @@ impl Kind {
 /// The state of a workflow as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Run {
+pub(crate) struct Run {
     pub phase: Phase,
     pub message: Option<String>,
     pub started: Millis,
@@ -97,7 +97,7 @@ pub struct Run {
 /// Sums over a workflow's nodes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Totals {
+pub(crate) struct Totals {
     pub nodes: u64,
     pub bytes: u64,
     pub work: u64,
@@ -178,7 +178,7 @@ impl Node {
     }
 
     /// Whether the tasks after it may go on.
-    pub fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         self.phase.is_finished() || self.is_daemoned()
     }
 
@@ -204,20 +204,20 @@ impl Node {
 #[serde(default)]
 pub struct FanOut {
     /// The digest that names the record with the items.
-    pub items: String,
-    pub next: usize,
+    pub(crate) items: String,
+    pub(crate) next: usize,
     /// Items that have started and are not yet counted.
-    pub open: Vec<usize>,
-    pub succeeded: usize,
-    pub failed: usize,
+    pub(crate) open: Vec<usize>,
+    pub(crate) succeeded: usize,
+    pub(crate) failed: usize,
     pub(crate) errored: usize,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Memo {
-    pub cache_name: String,
-    pub key: String,
+    pub(crate) cache_name: String,
+    pub(crate) key: String,
     pub(crate) hit: bool,
 }
 
@@ -232,7 +232,7 @@ pub struct Values {
 }
 
 impl Values {
-    pub fn artifact(&self, name: &str) -> Option<&Artifact> {
+    pub(crate) fn artifact(&self, name: &str) -> Option<&Artifact> {
         self.artifacts.iter().find(|artifact| artifact.name == name)
     }
 
@@ -297,8 +297,8 @@ pub fn compact(value: &impl Serialize) -> Value {
 /// The records of one workflow.
 #[derive(Clone, Copy)]
 pub struct Records<'a> {
-    pub store: &'a Store,
-    pub key: &'a Key,
+    pub(crate) store: &'a Store,
+    pub(crate) key: &'a Key,
     pub workflow: &'a Object,
 }
 
@@ -311,7 +311,7 @@ impl<'a> Records<'a> {
         Key::new(RUNS, &self.key.namespace, self.workflow.uid())
     }
 
-    pub fn node_key(&self, path: &str) -> Key {
+    pub(crate) fn node_key(&self, path: &str) -> Key {
         Key::new(NODES, &self.key.namespace, format!("{}.{}", self.workflow.uid(), digest(path)))
     }
 
@@ -319,7 +319,7 @@ impl<'a> Records<'a> {
         Key::new(CONSTANTS, &self.key.namespace, format!("{}.{name}", self.workflow.uid()))
     }
 
-    pub fn run(&self) -> Option<Arc<Run>> {
+    pub(crate) fn run(&self) -> Option<Arc<Run>> {
         self.store.get(&self.run_key())?.typed()
     }
 
@@ -335,7 +335,7 @@ impl<'a> Records<'a> {
         self.store.get(&self.constant_key("arguments"))?.typed()
     }
 
-    pub fn owned(self, resource: Resource) -> impl Iterator<Item = (&'a Key, &'a Arc<Object>)> {
+    pub(crate) fn owned(self, resource: Resource) -> impl Iterator<Item = (&'a Key, &'a Arc<Object>)> {
         let keys =
             self.store.owned_by(self.key, self.workflow.uid()).filter(move |key| key.resource == resource);
         keys.filter_map(move |key| Some((key, self.store.get(key)?)))

@@ -8,14 +8,14 @@ const SECOND: Micros = 1_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    pub at: Micros,
+    pub(crate) at: Micros,
     /// How long it lasts.
-    pub lasts: Micros,
-    pub what: What,
+    pub(crate) lasts: Micros,
+    pub(crate) what: What,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
+pub(crate) enum What {
     /// The process ends at once. What was fsynced is left; `older_view`: the saved view is that of some time ago.
     Crash { nodes: BTreeSet<usize>, older_view: bool },
     /// These cannot talk with the others.
@@ -42,7 +42,7 @@ pub enum What {
 
 /// Moments at which a failure hurts most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub(crate) enum Moment {
     Elected,
     RosterProposed,
     RosterCommitted,
@@ -53,7 +53,7 @@ pub enum Moment {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Then {
+pub(crate) enum Then {
     Crash,
     Suspend,
     Isolate,
@@ -63,7 +63,7 @@ pub enum Then {
 
 impl What {
     /// For counting by kind.
-    pub fn kind(&self) -> &'static str {
+    pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Crash { nodes, .. } if nodes.len() > 1 => "power cut",
             Self::Crash { .. } => "crash",

@@ -13,7 +13,7 @@ pub struct Trace {
 }
 
 impl Trace {
-    pub fn new(on: bool) -> Self {
+    pub(crate) fn new(on: bool) -> Self {
         Self { on, lines: VecDeque::new() }
     }
 

@@ -14,17 +14,17 @@ pub(crate) const LATER: Duration = Duration::from_secs(130);
 
 /// A file, applied in a namespace.
 pub struct Case<'a> {
-    pub row: &'a Row,
-    pub namespace: &'a str,
-    pub cluster: &'a Cluster<'a>,
+    pub(crate) row: &'a Row,
+    pub(crate) namespace: &'a str,
+    pub(crate) cluster: &'a Cluster<'a>,
     /// The longest that anything is waited for, if it is known not to come.
     pub(crate) patience: Option<Duration>,
     /// What was applied, as `kubectl -o name` writes it: `deployment.apps/web`.
-    pub objects: Vec<String>,
+    pub(crate) objects: Vec<String>,
 }
 
 impl Case<'_> {
-    pub fn desktop(&self) -> &Desktop {
+    pub(crate) fn desktop(&self) -> &Desktop {
         self.cluster.desktop
     }
 
@@ -34,12 +34,12 @@ impl Case<'_> {
     }
 
     /// A command in the case's namespace that must succeed.
-    pub fn kubectl(&self, line: &str) -> Result<String> {
+    pub(crate) fn kubectl(&self, line: &str) -> Result<String> {
         self.try_kubectl(line)?.ok()
     }
 
     /// Applies a manifest in the case's namespace.
-    pub fn apply(&self, how: &str, manifest: &str) -> Result<Outcome> {
+    pub(crate) fn apply(&self, how: &str, manifest: &str) -> Result<Outcome> {
         // Who names a namespace himself must not be told of another one.
         let namespace = match self.row.own_namespace() {
             Some(_) => String::new(),
@@ -49,18 +49,18 @@ impl Case<'_> {
     }
 
     /// The names of those objects of the file that are of this kind (`pod`, `deployment.apps`).
-    pub fn named(&self, kind: &str) -> Vec<&str> {
+    pub(crate) fn named(&self, kind: &str) -> Vec<&str> {
         self.objects.iter().filter_map(|object| object.strip_prefix(kind)?.strip_prefix('/')).collect()
     }
 
     /// The only object of this kind in the file.
-    pub fn one(&self, kind: &str) -> Result<&str> {
+    pub(crate) fn one(&self, kind: &str) -> Result<&str> {
         let named = self.named(kind);
         named.first().copied().with_context(|| format!("no {kind} among {:?}", self.objects))
     }
 
     /// An object of the namespace, as the cluster was seen last.
-    pub fn look(&self, resource: &str, name: &str) -> Result<Value> {
+    pub(crate) fn look(&self, resource: &str, name: &str) -> Result<Value> {
         let found = self.cluster.seen(resource).into_iter().find(|object| {
             object["metadata"]["name"] == name && object["metadata"]["namespace"] == self.namespace
         });
@@ -68,7 +68,7 @@ impl Case<'_> {
     }
 
     /// The pods of the namespace whose labels are chosen so.
-    pub fn pods(&self, chosen: impl Fn(&Value) -> bool) -> Vec<Value> {
+    pub(crate) fn pods(&self, chosen: impl Fn(&Value) -> bool) -> Vec<Value> {
         let mut pods = self.cluster.seen("pods");
         pods.retain(|pod| {
             pod["metadata"]["namespace"] == self.namespace && chosen(&pod["metadata"]["labels"])
@@ -77,7 +77,7 @@ impl Case<'_> {
     }
 
     /// Waits until the cluster is seen to be so.
-    pub fn until<T>(&self, deadline: Duration, what: &str, done: impl Fn() -> Result<T>) -> Result<T> {
+    pub(crate) fn until<T>(&self, deadline: Duration, what: &str, done: impl Fn() -> Result<T>) -> Result<T> {
         poll(self.within(deadline), what, || {
             self.cluster.fresh()?;
             done().map(Some)
@@ -89,7 +89,7 @@ impl Case<'_> {
     }
 
     /// Waits for a pod that is thus.
-    pub fn pod(
+    pub(crate) fn pod(
         &self,
         name: &str,
         deadline: Duration,
@@ -104,7 +104,7 @@ impl Case<'_> {
     }
 
     /// Waits until a pod's log holds all of these words.
-    pub fn log(&self, pod: &str, words: &[&str]) -> Result<()> {
+    pub(crate) fn log(&self, pod: &str, words: &[&str]) -> Result<()> {
         poll(self.within(STARTS), &format!("{words:?} in the log of {pod}"), || {
             let log = self.kubectl(&format!("logs {pod}"))?;
             let missing: Vec<_> = words.iter().filter(|word| !log.contains(**word)).collect();
@@ -114,7 +114,7 @@ impl Case<'_> {
     }
 
     /// Waits until a command in a pod prints these words.
-    pub fn exec(&self, pod: &str, command: &str, words: &[&str]) -> Result<()> {
+    pub(crate) fn exec(&self, pod: &str, command: &str, words: &[&str]) -> Result<()> {
         poll(self.within(STARTS), &format!("{words:?} from {command:?} in {pod}"), || {
             let said = self.kubectl(&format!("exec {pod} -- {command}"))?;
             let missing: Vec<_> = words.iter().filter(|word| !said.contains(**word)).collect();
@@ -124,12 +124,12 @@ impl Case<'_> {
     }
 
     /// A field of an object, as kubectl prints it.
-    pub fn field(&self, object: &str, path: &str) -> Result<String> {
+    pub(crate) fn field(&self, object: &str, path: &str) -> Result<String> {
         self.kubectl(&format!("get {object} -o jsonpath='{{{path}}}'"))
     }
 
     /// Checks a field of an object.
-    pub fn is(&self, object: &str, path: &str, wanted: &str) -> Result<()> {
+    pub(crate) fn is(&self, object: &str, path: &str, wanted: &str) -> Result<()> {
         let is = self.field(object, path)?;
         ensure!(is == wanted, "{object} {path} is {is:?}, not {wanted:?}");
         Ok(())

@@ -23,25 +23,25 @@ pub struct Row {
     pub file: String,
     /// The files that belong together, if any do.
     pub(crate) bundle: String,
-    pub order: u32,
+    pub(crate) order: u32,
     /// In people's words.
     pub expected: String,
     pub kinds: Vec<String>,
     pub(crate) features: Vec<String>,
-    pub images: Vec<String>,
+    pub(crate) images: Vec<String>,
     /// The manifest itself.
-    pub text: String,
+    pub(crate) text: String,
 }
 
 impl Row {
     #[must_use]
-    pub fn has(&self, kind: &str) -> bool {
+    pub(crate) fn has(&self, kind: &str) -> bool {
         self.kinds.iter().any(|one| one == kind)
     }
 
     /// Whether one of its features begins so.
     #[must_use]
-    pub fn uses(&self, feature: &str) -> bool {
+    pub(crate) fn uses(&self, feature: &str) -> bool {
         self.features.iter().any(|one| one.starts_with(feature))
     }
 
@@ -108,8 +108,8 @@ pub fn complete(rows: &[Row]) -> Result<()> {
 /// Rows that are tried one after the other in one namespace.
 #[derive(Debug)]
 pub struct Unit {
-    pub namespace: String,
-    pub rows: Vec<Row>,
+    pub(crate) namespace: String,
+    pub(crate) rows: Vec<Row>,
 }
 
 /// Bundles in their order, and every other file for itself.
@@ -135,7 +135,7 @@ pub fn units(rows: Vec<Row>) -> Vec<Unit> {
 
 /// The namespaces that have to be made first.
 #[must_use]
-pub fn namespaces(units: &[Unit]) -> BTreeSet<String> {
+pub(crate) fn namespaces(units: &[Unit]) -> BTreeSet<String> {
     let there = ["default", "kube-system"];
     let own = units.iter().flat_map(|unit| unit.rows.iter().filter_map(Row::own_namespace));
     let all = own.chain(units.iter().map(|unit| unit.namespace.as_str()));

@@ -46,7 +46,7 @@ pub struct Outcome {
 }
 
 /// The cluster on which the files are tried, as it was seen last.
-pub struct Cluster<'a> {
+pub(crate) struct Cluster<'a> {
     pub bench: &'a Bench,
     /// The one that commands are given on.
     pub desktop: &'a Desktop,
@@ -66,19 +66,19 @@ struct Seen {
 
 impl Cluster<'_> {
     /// Runs kubectl when it is its turn.
-    pub fn kubectl(&self, line: &str, input: &str) -> Result<Ran> {
+    pub(crate) fn kubectl(&self, line: &str, input: &str) -> Result<Ran> {
         let _turn = self.commands.take();
         self.desktop.kubectl_with(line, input)
     }
 
     /// Objects of a resource as they were seen last.
-    pub fn seen(&self, resource: &str) -> Vec<Value> {
+    pub(crate) fn seen(&self, resource: &str) -> Vec<Value> {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         seen.objects.get(resource).cloned().unwrap_or_default()
     }
 
     /// Waits until everything has been looked at that was there when it was called.
-    pub fn fresh(&self) -> Result<()> {
+    pub(crate) fn fresh(&self) -> Result<()> {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         // The look that is under way may have begun before.
         let wanted = seen.looks + 2;

@@ -124,7 +124,7 @@ const STAND_INS: [StandIn; 9] = [
 
 /// Whether there is a stand-in for an image as a manifest names it.
 #[must_use]
-pub fn has(image: &str) -> bool {
+pub(crate) fn has(image: &str) -> bool {
     let name = image.strip_prefix("docker.io/library/").unwrap_or(image);
     let tagged = if name.rsplit('/').next().is_some_and(|last| last.contains(':')) {
         name.to_owned()

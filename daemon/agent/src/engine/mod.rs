@@ -57,19 +57,19 @@ impl EngineError {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Facts {
     pub version: String,
-    pub cpus: u32,
+    pub(crate) cpus: u32,
     /// What pods may use: their cap, or else all of the machine's.
-    pub memory_bytes: u64,
+    pub(crate) memory_bytes: u64,
     /// The size of the file system that holds its images and containers; `None` if that is not on this node.
-    pub storage_bytes: Option<u64>,
-    pub os: String,
-    pub kernel: String,
+    pub(crate) storage_bytes: Option<u64>,
+    pub(crate) os: String,
+    pub(crate) kernel: String,
     /// As `uname -m` spells it: `x86_64`, `aarch64`.
     pub arch: String,
     /// The engine's clock at the reply. Events since then complete a listing.
-    pub clock: Option<Timestamp>,
+    pub(crate) clock: Option<Timestamp>,
     /// This node's address as seen from containers with their own network.
-    pub gateway: Option<IpAddr>,
+    pub(crate) gateway: Option<IpAddr>,
 }
 
 /// A container as the engine reports it.
@@ -87,8 +87,8 @@ pub struct Found {
 /// A running container in the engine's listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Running {
-    pub id: String,
-    pub labels: BTreeMap<String, String>,
+    pub(crate) id: String,
+    pub(crate) labels: BTreeMap<String, String>,
 }
 
 /// What all pods of a cluster may use of this node together. `None` is all CPUs, and three quarters of the memory.
@@ -113,7 +113,7 @@ pub enum Processes {
 pub struct Counters {
     pub(crate) cpu_nanos: u64,
     /// Excludes inactive file pages.
-    pub memory_bytes: u64,
+    pub(crate) memory_bytes: u64,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -158,19 +158,19 @@ pub struct Image {
 /// The result of inspecting an image.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImageDetails {
-    pub id: String,
+    pub(crate) id: String,
     /// As Go spells it: `amd64`. Empty if the image does not say.
-    pub architecture: String,
-    pub digests: Vec<String>,
-    pub bytes: u64,
-    pub created: Option<Timestamp>,
+    pub(crate) architecture: String,
+    pub(crate) digests: Vec<String>,
+    pub(crate) bytes: u64,
+    pub(crate) created: Option<Timestamp>,
     /// When it was last tagged on this engine.
     pub(crate) tagged: Option<Timestamp>,
     /// The digests of its uncompressed layers, the lowest first.
-    pub layers: Vec<String>,
+    pub(crate) layers: Vec<String>,
     /// A hash of its layers and settings. Unlike the id, it is the same in both of Docker's image stores, and ignores
     /// attestations. `None` if the engine lists no layers.
-    pub content: Option<String>,
+    pub(crate) content: Option<String>,
 }
 
 /// What is wrong with an image after moby#49473.
@@ -180,13 +180,13 @@ pub(crate) const LACKS_BLOBS: &str = "Docker pulled the image without the layers
 /// Files and variables to add to an image.
 pub struct Extension {
     /// The image's id.
-    pub base: String,
+    pub(crate) base: String,
     /// A tar archive, which is unpacked at the root.
-    pub files: ByteStream,
+    pub(crate) files: ByteStream,
     /// Each is `NAME=VALUE`.
-    pub variables: Vec<String>,
+    pub(crate) variables: Vec<String>,
     /// The name for a container that is left for the caller to remove. It replaces any other of that name.
-    pub scratch: String,
+    pub(crate) scratch: String,
 }
 
 /// Registry credentials for a pull.
@@ -242,7 +242,7 @@ impl Mount {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PublishedPort {
     /// With the protocol: `80/tcp`.
-    pub container: String,
+    pub(crate) container: String,
     pub(crate) host_ip: String,
     pub(crate) host_port: u16,
 }
@@ -304,7 +304,7 @@ impl fmt::Debug for ContainerSpec {
 /// Which part of a container's log is read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogQuery {
-    pub follow: bool,
+    pub(crate) follow: bool,
     pub(crate) timestamps: bool,
     pub(crate) tail_lines: Option<u64>,
     /// Seconds since 1970.
@@ -314,14 +314,14 @@ pub struct LogQuery {
 /// How a command that was run inside a container ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExecResult {
-    pub code: i64,
+    pub(crate) code: i64,
     /// The beginning of its output.
-    pub output: String,
+    pub(crate) output: String,
 }
 
 /// What happens to a process's stdin when the client's input ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EndOfInput {
+pub(crate) enum EndOfInput {
     Closes,
     /// It stays open, for the next client.
     Stays,
@@ -331,8 +331,8 @@ pub enum EndOfInput {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attachment {
     /// `tty` is the setting that the container was created with.
-    pub stdio: Stdio,
-    pub end: EndOfInput,
+    pub(crate) stdio: Stdio,
+    pub(crate) end: EndOfInput,
     /// Earlier output is replayed first.
     pub(crate) replays: bool,
 }
@@ -341,8 +341,8 @@ pub struct Attachment {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PullProgress {
     /// The layer concerned; empty for the whole image.
-    pub layer: String,
-    pub status: String,
+    pub(crate) layer: String,
+    pub(crate) status: String,
     pub(crate) current_bytes: Option<u64>,
     pub(crate) total_bytes: Option<u64>,
 }

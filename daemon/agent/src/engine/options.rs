@@ -3,9 +3,9 @@
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     /// One of the engine's OCI runtimes.
-    pub runtime: Option<String>,
+    pub(crate) runtime: Option<String>,
     /// How many NVIDIA GPUs it gets for itself.
-    pub gpus: usize,
+    pub(crate) gpus: usize,
     /// It must not be created without the engine's default profile.
     pub(crate) needs_seccomp: bool,
     pub(crate) needs_apparmor: bool,
@@ -21,9 +21,9 @@ pub struct Options {
     /// Arguments to prepend to its command, even if that is the image's.
     pub(crate) command_prefix: Vec<String>,
     /// The targets of bind mounts that are better copied into the container.
-    pub copies: Vec<String>,
+    pub(crate) copies: Vec<String>,
     /// Its log is an output, and must keep every byte.
     pub(crate) exact_log: bool,
     /// The id of an ended container, whose files it begins with.
-    pub continues: Option<String>,
+    pub(crate) continues: Option<String>,
 }

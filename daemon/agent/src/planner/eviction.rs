@@ -12,7 +12,7 @@ const GRACE: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Eviction {
-    pub message: String,
+    pub(crate) message: String,
     /// The pod is not the cause, so it uses up no retry.
     pub(crate) disrupted: bool,
 }

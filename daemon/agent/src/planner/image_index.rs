@@ -32,7 +32,7 @@ impl ImageIndex {
     }
 
     /// The content id of an image as a pod names it.
-    pub fn find(&self, image: &str) -> Option<&str> {
+    pub(crate) fn find(&self, image: &str) -> Option<&str> {
         self.ids.get(&self.alias(image).unwrap_or_else(|| familiar(image))).map(String::as_str)
     }
 

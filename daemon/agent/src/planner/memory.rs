@@ -14,11 +14,11 @@ pub struct Memory {
     /// When this node first saw the pod.
     pub(crate) accepted_at: Timestamp,
     /// By container and restart count: the image for that start.
-    pub pulls: BTreeMap<(String, u32), Pull>,
+    pub(crate) pulls: BTreeMap<(String, u32), Pull>,
     /// By container: its consecutive crashes.
-    pub crashes: BTreeMap<String, Crashes>,
+    pub(crate) crashes: BTreeMap<String, Crashes>,
     /// By container (`None` for the sandbox): the engine failed to create or start it.
-    pub refusals: BTreeMap<Option<String>, Refusal>,
+    pub(crate) refusals: BTreeMap<Option<String>, Refusal>,
     /// Since when all of the pod's containers are being stopped; `None` while they are not.
     pub ending_since: Option<Timestamp>,
     /// By container id: the kill deadline of a stop in progress.
@@ -26,7 +26,7 @@ pub struct Memory {
     /// The ids in `stopping` that have no grace period.
     pub killing: BTreeSet<String>,
     /// Probe results by container id.
-    pub health: BTreeMap<String, Health>,
+    pub(crate) health: BTreeMap<String, Health>,
     /// By container: the start whose `postStart` hook has not succeeded yet.
     pub(crate) post_starts: BTreeMap<String, PostStart>,
     /// The latest composed status, which may be ahead of the local replica.
@@ -35,21 +35,21 @@ pub struct Memory {
 
 /// The number of consecutive crashes as of restart `restart_count`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Crashes {
+pub(crate) struct Crashes {
     pub restart_count: u32,
     pub(crate) in_a_row: u32,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Pull {
-    pub state: PullState,
+pub(crate) struct Pull {
+    pub(crate) state: PullState,
     /// The latest failure, until a pull succeeds.
-    pub failure: Option<Failure>,
-    pub failures: u32,
+    pub(crate) failure: Option<Failure>,
+    pub(crate) failures: u32,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum PullState {
+pub(crate) enum PullState {
     #[default]
     Pending,
     Done,
@@ -58,14 +58,14 @@ pub enum PullState {
 
 /// Why a pull failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub(crate) struct Failure {
     pub message: String,
     pub at: Timestamp,
 }
 
 /// The engine refused to create or start something.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub(crate) struct Refusal {
     /// As Kubernetes names it: `CreateContainerError`, `RunContainerError`.
     pub reason: &'static str,
     pub message: String,
@@ -80,7 +80,7 @@ impl Refusal {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Health {
+pub(crate) struct Health {
     pub started: bool,
     pub ready: bool,
     /// Why the container must be restarted.
@@ -95,7 +95,7 @@ pub(crate) struct PostStart {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Hook {
+pub(crate) enum Hook {
     /// The container itself is still being started.
     Due,
     /// The container has been started.
@@ -173,7 +173,7 @@ impl Memory {
     }
 
     /// Records a container's start, whichever source reports it.
-    pub fn started(&mut self, observed: &Observed) {
+    pub(crate) fn started(&mut self, observed: &Observed) {
         let Role::Container(name) = &observed.role else { return };
         self.made(Some(name));
         if self.hook(name, observed.restart_count) == Some(&Hook::Due) {
@@ -193,7 +193,13 @@ impl Memory {
         });
     }
 
-    pub fn refused(&mut self, container: Option<&str>, reason: &'static str, message: String, at: Timestamp) {
+    pub(crate) fn refused(
+        &mut self,
+        container: Option<&str>,
+        reason: &'static str,
+        message: String,
+        at: Timestamp,
+    ) {
         let key = container.map(str::to_owned);
         let failures = self.refusals.get(&key).map_or(0, |refusal| refusal.failures).saturating_add(1);
         self.refusals.insert(key, Refusal { reason, message, at, failures });

@@ -5,18 +5,18 @@ use k8s_openapi::api::core::v1::{ContainerStateWaiting, ContainerStatus, PodStat
 
 /// An Event about a pod, in Kubernetes' wording.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PodNote {
+pub(crate) struct PodNote {
     pub warning: bool,
     pub reason: &'static str,
     pub message: String,
 }
 
 impl PodNote {
-    pub fn normal(reason: &'static str, message: impl Into<String>) -> Self {
+    pub(crate) fn normal(reason: &'static str, message: impl Into<String>) -> Self {
         Self { warning: false, reason, message: message.into() }
     }
 
-    pub fn warning(reason: &'static str, message: impl Into<String>) -> Self {
+    pub(crate) fn warning(reason: &'static str, message: impl Into<String>) -> Self {
         Self { warning: true, reason, message: message.into() }
     }
 }

@@ -156,7 +156,7 @@ pub(super) fn statuses(status: &PodStatus) -> impl Iterator<Item = &ContainerSta
     declared.chain(&status.ephemeral_container_statuses).flatten()
 }
 
-pub fn status_of<'s>(status: &'s PodStatus, name: &str) -> Option<&'s ContainerStatus> {
+pub(crate) fn status_of<'s>(status: &'s PodStatus, name: &str) -> Option<&'s ContainerStatus> {
     statuses(status).find(|status| status.name == name)
 }
 

@@ -14,10 +14,10 @@ const MESSAGE_PATH: &str = "/dev/termination-log";
 
 /// The file on this node behind a container's `terminationMessagePath`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MessageFile(pub PathBuf);
+pub(crate) struct MessageFile(pub PathBuf);
 
 impl MessageFile {
-    pub fn of(dir: &std::path::Path, container: &str, restart_count: u32) -> Self {
+    pub(crate) fn of(dir: &std::path::Path, container: &str, restart_count: u32) -> Self {
         Self(dir.join("messages").join(format!("{container}.{restart_count}")))
     }
 }
@@ -26,13 +26,13 @@ impl MessageFile {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Needs {
     pub(crate) sub_paths: Vec<SubPath>,
-    pub message: MessageFile,
+    pub(crate) message: MessageFile,
     /// `None` if the image's user is irrelevant.
     pub(crate) image_user: Option<ImageUser>,
 }
 
 /// What to create for a container in the sandbox `sandbox_id`, and what it needs.
-pub fn container(
+pub(crate) fn container(
     context: &Context,
     container: &Container,
     volumes: &[Volume],

@@ -26,19 +26,19 @@ const DOCKER_HUB_KEY: &str = "index.docker.io";
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PullSpec {
     /// The [tag](names) to keep it under.
-    pub image: String,
+    pub(crate) image: String,
     /// Tried in order until one is accepted. With none, the pull is anonymous.
-    pub credentials: Vec<Credentials>,
+    pub(crate) credentials: Vec<Credentials>,
 }
 
 impl PullSpec {
     /// The image's name in the pod and the registry.
-    pub fn origin(&self) -> String {
+    pub(crate) fn origin(&self) -> String {
         names::origin(&self.image)
     }
 
     /// With the names of those of the pod's Secrets that are missing or cannot be read.
-    pub fn of(context: &Context, image: &str) -> (Self, Vec<String>) {
+    pub(crate) fn of(context: &Context, image: &str) -> (Self, Vec<String>) {
         let (mut keyring, mut unusable) = (Keyring::default(), Vec::new());
         let named = context.pod.spec.iter().flat_map(|spec| spec.image_pull_secrets.iter().flatten());
         for name in named.map(|reference| reference.name.as_str()).filter(|name| !name.is_empty()) {

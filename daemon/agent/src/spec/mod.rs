@@ -19,7 +19,8 @@ mod user;
 mod volumes;
 
 pub use account::{ApiPlace, TokenSpec};
-pub use container::{MessageFile, Needs, container};
+pub use container::Needs;
+pub(crate) use container::{MessageFile, container};
 pub(crate) use ephemeral::{all_containers, as_container, find_container, is_ephemeral, process_target};
 pub use keyring::PullSpec;
 pub(crate) use keyring::place_of;
@@ -27,7 +28,8 @@ pub(crate) use options::refusal;
 pub(crate) use resources::apply as apply_resources;
 pub(crate) use resources::qos_class;
 pub(crate) use sandbox::sandbox;
-pub use volumes::{Content, File, Source, SubPath, VOLUMES, Volume, volumes};
+pub(crate) use volumes::{Content, Source, SubPath, VOLUMES, volumes};
+pub use volumes::{File, Volume};
 pub(crate) use volumes::{Filling, is_volume_of, present_volumes};
 
 use super::identity::Owner;
@@ -39,7 +41,7 @@ use std::path::Path;
 
 /// A reference in the pod is missing or invalid. It is checked again when the store changes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SpecError {
+pub(crate) enum SpecError {
     #[error("{kind} \"{name}\" not found")]
     Missing { kind: &'static str, name: String },
     #[error("couldn't find key {key} in {kind} {namespace}/{name}")]
@@ -52,15 +54,15 @@ pub enum SpecError {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Desktop {
     pub host_ips: Vec<String>,
-    pub cpus: u32,
-    pub memory_bytes: u64,
+    pub(crate) cpus: u32,
+    pub(crate) memory_bytes: u64,
     /// Nameservers for pods with the ClusterFirst policy; empty: the engine's own.
-    pub dns: Vec<String>,
-    pub dns_search: Vec<String>,
+    pub(crate) dns: Vec<String>,
+    pub(crate) dns_search: Vec<String>,
     /// This node's address as seen from containers with their own network.
-    pub gateway: Option<IpAddr>,
+    pub(crate) gateway: Option<IpAddr>,
     /// With `None`, pods get no API endpoint.
-    pub api: Option<ApiPlace>,
+    pub(crate) api: Option<ApiPlace>,
 }
 
 /// What a pod's containers are built from.
@@ -76,11 +78,11 @@ pub struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    pub fn spec(&self) -> Result<&'a PodSpec, SpecError> {
+    pub(crate) fn spec(&self) -> Result<&'a PodSpec, SpecError> {
         self.pod.spec.as_ref().ok_or_else(|| SpecError::Invalid("the pod has no spec".to_owned()))
     }
 
-    pub fn namespace(&self) -> &'a str {
+    pub(crate) fn namespace(&self) -> &'a str {
         self.pod.metadata.namespace.as_deref().unwrap_or_default()
     }
 }

@@ -16,7 +16,7 @@ use std::fmt;
 use std::path::{Component, Path, PathBuf};
 
 /// Where a pod's volumes are below its directory.
-pub const VOLUMES: &str = "volumes";
+pub(crate) const VOLUMES: &str = "volumes";
 /// The default mode of files in volumes.
 const FILE_MODE: u32 = 0o644;
 
@@ -26,16 +26,16 @@ const FILES_BYTES: usize = 16 << 20;
 /// A pod's volume, and what must exist before a container can mount it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Volume {
-    pub name: String,
-    pub source: Source,
+    pub(crate) name: String,
+    pub(crate) source: Source,
     /// The group that owns it (`fsGroup`).
-    pub group: Option<u32>,
+    pub(crate) group: Option<u32>,
     /// Missing sources are tolerated (`optional`).
     pub(crate) optional: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Source {
+pub(crate) enum Source {
     /// An empty directory for the pod's life.
     Scratch(PathBuf),
     /// A memory-backed volume that the engine makes.
@@ -49,7 +49,7 @@ pub enum Source {
 /// A `subPath` mount. The path may not exist yet, and may contain symlinks that containers wrote, so it must be resolved before
 /// the container is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SubPath {
+pub(crate) struct SubPath {
     /// The volume's name.
     pub volume: String,
     /// Where the volume is on this node.
@@ -65,13 +65,13 @@ pub struct SubPath {
 #[derive(Clone, PartialEq, Eq)]
 pub struct File {
     /// Below the volume's directory.
-    pub path: PathBuf,
-    pub content: Content,
-    pub mode: u32,
+    pub(crate) path: PathBuf,
+    pub(crate) content: Content,
+    pub(crate) mode: u32,
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub enum Content {
+pub(crate) enum Content {
     Bytes(Vec<u8>),
     /// Signed when it is written, and again before it expires.
     Token(TokenSpec),
@@ -178,7 +178,7 @@ pub(crate) fn is_volume_of(pod: &Pod, filling: Filling, name: &str) -> bool {
 }
 
 /// All of a pod's volumes, for a container's start. Fails if any cannot be resolved.
-pub fn volumes(context: &Context) -> Result<Vec<Volume>, SpecError> {
+pub(crate) fn volumes(context: &Context) -> Result<Vec<Volume>, SpecError> {
     let named = context.spec()?.volumes.iter().flatten();
     let mut volumes = named.map(|volume| named_volume(context, volume)).collect::<Result<Vec<_>, _>>()?;
     volumes.extend(account::volume(context)?);

@@ -19,12 +19,12 @@ const NAME: fn(char) -> bool = |c| c.is_ascii_alphanumeric() || matches!(c, '-' 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attributes {
     /// `get`, `list`, ... of objects; the method in lower case of paths.
-    pub verb: String,
-    pub asked: Asked,
+    pub(crate) verb: String,
+    pub(crate) asked: Asked,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub(crate) enum Asked {
     /// Objects of a resource, there or not.
     Objects {
         group: String,
@@ -40,7 +40,7 @@ pub enum Asked {
 }
 
 impl Attributes {
-    pub fn of(method: &Method, uri: &Uri) -> Self {
+    pub(crate) fn of(method: &Method, uri: &Uri) -> Self {
         let path = uri.path();
         // A role in one namespace cannot grant paths. Creating pods would reveal the same about images and nodes, and
         // pull images too.
@@ -95,7 +95,7 @@ impl Attributes {
         }
     }
 
-    pub fn namespace(&self) -> &str {
+    pub(crate) fn namespace(&self) -> &str {
         match &self.asked {
             Asked::Objects { namespace, .. } => namespace,
             Asked::Path(_) => "",
@@ -103,7 +103,7 @@ impl Attributes {
     }
 
     /// What is to be said to `user`, who may not.
-    pub fn refusal(&self, user: &str, reason: &str) -> ApiError {
+    pub(crate) fn refusal(&self, user: &str, reason: &str) -> ApiError {
         let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
         match &self.asked {
             Asked::Path(path) => {

@@ -34,7 +34,7 @@ impl Location {
 
 /// For `axum::middleware::from_fn_with_state`, behind the one that finds out who asks: answers 403 where that one
 /// may not, and makes the user the one that it wants to be taken for. What the request is about goes along with it.
-pub async fn guard(State(state): State<ApiState>, mut request: Request, next: Next) -> Response {
+pub(crate) async fn guard(State(state): State<ApiState>, mut request: Request, next: Next) -> Response {
     match admitted(&state, &request) {
         Ok((user, attributes)) => {
             let location = Location::of(&state, &user, request.extensions().get());

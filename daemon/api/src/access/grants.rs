@@ -20,7 +20,7 @@ pub(crate) fn is_judged(user: &User, kind: &Kind) -> bool {
 }
 
 /// Whether `user` may write this role or binding; anything else passes. `before` is what it replaces.
-pub fn check(
+pub(crate) fn check(
     state: &ApiState,
     user: &User,
     kind: &Kind,

@@ -14,17 +14,19 @@ pub(crate) mod privilege;
 mod rules;
 
 pub(crate) use crate::tokens::{ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED};
+pub(crate) use attributes::Asked;
+pub use attributes::Attributes;
 pub(crate) use attributes::verb_of;
-pub use attributes::{Asked, Attributes};
+pub use gate::Location;
 pub(crate) use gate::authorize;
-pub use gate::{Location, guard};
-pub use grants::check as check_grants;
+pub(crate) use gate::guard;
+pub(crate) use grants::check as check_grants;
 pub(crate) use grants::is_judged;
 pub use policy::{Policy, Verdict};
 pub(crate) use policy::{is_master, is_program};
 
 /// Where roles and their bindings are.
-pub const GROUP: &str = "rbac.authorization.k8s.io";
+pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
 
 #[cfg(test)]
 mod tests;

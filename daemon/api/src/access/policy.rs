@@ -45,7 +45,7 @@ impl Verdict {
         matches!(self, Self::Allowed(_))
     }
 
-    pub fn reason(&self) -> &str {
+    pub(crate) fn reason(&self) -> &str {
         match self {
             Self::Allowed(reason) | Self::Denied(reason) => reason,
         }
@@ -54,7 +54,7 @@ impl Verdict {
 
 /// All rules that somebody has in a namespace, and the roles that were not found.
 #[derive(Debug, Default)]
-pub struct Held {
+pub(crate) struct Held {
     pub rules: Vec<PolicyRule>,
     pub missing: Vec<String>,
 }
@@ -80,7 +80,7 @@ impl Policy<'_> {
     }
 
     /// The rules that somebody has: everywhere, and in `namespace` if that is not empty.
-    pub fn held(self, user: &User, namespace: &str) -> Held {
+    pub(crate) fn held(self, user: &User, namespace: &str) -> Held {
         let mut held = Held::default();
         if is_master(user) {
             held.rules = everything();

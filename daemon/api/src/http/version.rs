@@ -25,7 +25,7 @@ pub fn kubernetes_arch(machine: &str) -> &str {
 }
 
 /// `GET /version`
-pub async fn version() -> Response {
+pub(crate) async fn version() -> Response {
     let os = std::env::consts::OS;
     let arch = kubernetes_arch(std::env::consts::ARCH);
     json_response(

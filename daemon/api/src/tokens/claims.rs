@@ -9,7 +9,7 @@ use std::fmt;
 const USER_ISSUER: &str = "gaggle";
 
 /// A token, and the second (since 1970) from which it is taken no more.
-pub struct Issued {
+pub(crate) struct Issued {
     pub token: String,
     pub expires: i64,
 }
@@ -21,7 +21,7 @@ impl fmt::Debug for Issued {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Holder {
+pub(crate) enum Holder {
     /// `issue`: how often tokens of this name had been revoked, and one.
     User {
         name: String,

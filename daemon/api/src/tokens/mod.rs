@@ -11,7 +11,7 @@ mod signed;
 mod user;
 
 pub use admin::AdminToken;
-pub use claims::{Holder, Issued};
+pub(crate) use claims::{Holder, Issued};
 pub use gaggle_base::accounts::{Account, BoundTo};
 pub use revoked::Revocations;
 pub(crate) use revoked::{REVOKED, last_issue, revocation_key, superseded};
@@ -49,12 +49,12 @@ impl TokenKeeper {
         Self { fixed, key, view, revoked }
     }
 
-    pub fn revoked(&self) -> &Revocations {
+    pub(crate) fn revoked(&self) -> &Revocations {
         &self.revoked
     }
 
     /// A token for a user, as good as any before it that was not revoked.
-    pub fn for_user(&self, name: &str, seconds: u32) -> Issued {
+    pub(crate) fn for_user(&self, name: &str, seconds: u32) -> Issued {
         let issue = self.view.read(|store| self.revoked.current_issue(store, name));
         let holder = Holder::User { name: name.to_owned(), issue };
         self.issue(holder, vec![AUDIENCE.to_owned()], seconds)

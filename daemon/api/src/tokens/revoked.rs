@@ -46,7 +46,7 @@ impl Revocations {
     }
 
     /// What was heard, for whoever writes the ConfigMap: nothing of it may get lost.
-    pub fn notes(&self) -> BTreeMap<String, Value> {
+    pub(crate) fn notes(&self) -> BTreeMap<String, Value> {
         self.unordered.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 

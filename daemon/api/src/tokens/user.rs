@@ -15,10 +15,10 @@ pub(crate) const ANONYMOUS: &str = "system:anonymous";
 /// Who a token belongs to, in the words of Kubernetes' authorization.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct User {
-    pub name: String,
-    pub groups: Vec<String>,
+    pub(crate) name: String,
+    pub(crate) groups: Vec<String>,
     /// Empty where the name says it all.
-    pub uid: String,
+    pub(crate) uid: String,
     /// What else is known, such as the pod that asks.
     pub(crate) extra: BTreeMap<String, Vec<String>>,
 }
@@ -47,7 +47,7 @@ pub trait Authenticate: Send + Sync + 'static {
 pub struct Tokens(Vec<([u8; 32], User)>);
 
 impl Tokens {
-    pub fn new<T: AsRef<str>>(tokens: impl IntoIterator<Item = (T, User)>) -> Self {
+    pub(crate) fn new<T: AsRef<str>>(tokens: impl IntoIterator<Item = (T, User)>) -> Self {
         let digest = |token: &str| Sha256::digest(token.as_bytes()).into();
         Self(tokens.into_iter().map(|(token, user)| (digest(token.as_ref()), user)).collect())
     }

@@ -120,7 +120,7 @@ impl<'a> Remote<'a> {
     }
 
     /// The file's content.
-    pub async fn download(&self) -> anyhow::Result<Body> {
+    pub(crate) async fn download(&self) -> anyhow::Result<Body> {
         self.get(self.query()).await
     }
 
@@ -168,7 +168,7 @@ impl<'a> Remote<'a> {
     }
 
     /// As [`Remote::list`], with lines of the type [`Entry`] or `Listed`.
-    pub async fn list_as<T: DeserializeOwned>(&self, depth: u32) -> anyhow::Result<Vec<T>> {
+    pub(crate) async fn list_as<T: DeserializeOwned>(&self, depth: u32) -> anyhow::Result<Vec<T>> {
         match self.list_with(self.query(), depth).await {
             Err(error) if claims::is_served(&error) => {
                 self.list_with(self.query().with("served", "true"), depth).await

@@ -139,11 +139,6 @@ impl Upload<'_> {
         if self.metadata.is_file() { self.metadata.len() } else { 0 }
     }
 
-    /// The local path.
-    pub fn source(&self) -> &Path {
-        &self.source
-    }
-
     /// Whether the volume has nothing usable under this name.
     pub fn is_new(&self) -> bool {
         self.present.is_none()

@@ -339,7 +339,7 @@ impl Desktop {
 
     /// The tail of its daemon's log, under a heading.
     #[must_use]
-    pub fn report(&self) -> String {
+    pub(crate) fn report(&self) -> String {
         let state = match (self.is_on(), self.daemon().pid()) {
             (false, _) => "off".to_owned(),
             (true, None) => format!("no daemon (exit code {:?})", self.daemon().exit_code()),

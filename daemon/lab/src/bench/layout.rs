@@ -20,19 +20,15 @@ pub struct Layout {
     /// The directory that holds all of the cluster's files.
     pub dir: PathBuf,
     /// How many nodes there are.
-    pub desktops: usize,
+    pub(crate) desktops: usize,
     /// The binary under test.
     pub binary: PathBuf,
-    pub engines: Engines,
+    pub(crate) engines: Engines,
     subnet: Subnet,
 }
 
 impl Layout {
     /// Picks a unique name and creates the directory.
-    pub fn create(config: &BenchConfig) -> Result<Self> {
-        Self::create_at(&Site::of_tests(), config)
-    }
-
     pub(super) fn create_at(site: &Site, config: &BenchConfig) -> Result<Self> {
         static COUNTER: AtomicU32 = AtomicU32::new(0);
         ensure!(
@@ -63,8 +59,8 @@ impl Layout {
         Ok(layout)
     }
 
-    /// Reads what [`Layout::create`] wrote.
-    pub fn read(dir: &Path) -> Result<Self> {
+    /// Reads what [`Layout::create_at`] wrote.
+    pub(crate) fn read(dir: &Path) -> Result<Self> {
         let file = dir.join("bench.json");
         let text = std::fs::read(&file).with_context(|| format!("no cluster in {}", dir.display()))?;
         serde_json::from_slice(&text).with_context(|| format!("reading {}", file.display()))
@@ -72,7 +68,7 @@ impl Layout {
 
     /// The network namespace that is the switch.
     #[must_use]
-    pub fn switch(&self) -> String {
+    pub(crate) fn switch(&self) -> String {
         format!("{}-sw", self.name)
     }
 
@@ -84,7 +80,7 @@ impl Layout {
 
     /// The switch's end of a node's link.
     #[must_use]
-    pub fn port(index: usize) -> String {
+    pub(crate) fn port(index: usize) -> String {
         format!("d{index}")
     }
 
@@ -108,7 +104,7 @@ impl Layout {
 
     /// A node's directory.
     #[must_use]
-    pub fn desktop(&self, index: usize) -> PathBuf {
+    pub(crate) fn desktop(&self, index: usize) -> PathBuf {
         self.dir.join(format!("d{index}"))
     }
 }

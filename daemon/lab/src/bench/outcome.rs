@@ -15,7 +15,7 @@ const POLL: Duration = Duration::from_millis(5);
 #[derive(Debug, Clone)]
 pub struct Outcome {
     /// The command, for messages.
-    pub command: String,
+    pub(crate) command: String,
     /// Its exit code, or 128 plus the signal number, as in a shell.
     pub code: i32,
     /// Standard output.

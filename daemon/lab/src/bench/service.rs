@@ -30,7 +30,7 @@ pub struct Service<'a> {
 impl<'a> Service<'a> {
     /// The service of this name; it need not run.
     #[must_use]
-    pub fn new(desktop: &'a Desktop, name: &'static str) -> Self {
+    pub(crate) fn new(desktop: &'a Desktop, name: &'static str) -> Self {
         Self { desktop, name }
     }
 
@@ -114,7 +114,7 @@ impl<'a> Service<'a> {
     }
 
     /// Kills its process, but not its children, and waits until it is gone.
-    pub fn kill(&self) -> Result<()> {
+    pub(crate) fn kill(&self) -> Result<()> {
         self.signal(Signal::SIGKILL)?;
         self.wait_end(DEAD_WITHIN)
     }
@@ -129,7 +129,7 @@ impl<'a> Service<'a> {
 
     /// Its whole log.
     #[must_use]
-    pub fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         std::fs::read(self.file("log"))
             .map(|text| String::from_utf8_lossy(&text).into_owned())
             .unwrap_or_default()
@@ -147,7 +147,7 @@ impl<'a> Service<'a> {
     }
 
     /// Forgets a run that a crash of the whole node has ended.
-    pub fn forget(&self) {
+    pub(crate) fn forget(&self) {
         let _ = std::fs::remove_file(self.file("pid"));
     }
 }

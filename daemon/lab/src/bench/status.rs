@@ -35,7 +35,7 @@ pub struct NodeStatus {
     pub addresses: Vec<String>,
     pub ready: bool,
     pub role: String,
-    pub revision: serde_json::Value,
+    pub(crate) revision: serde_json::Value,
 }
 
 impl ClusterStatus {

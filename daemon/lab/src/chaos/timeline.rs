@@ -37,9 +37,9 @@ pub(super) struct Leadership {
 #[derive(Debug, Serialize)]
 pub(super) struct Usage {
     pub(crate) at_s: f64,
-    pub node: String,
+    pub(crate) node: String,
     pub(crate) memory_mib: f64,
-    pub descriptors: usize,
+    pub(crate) descriptors: usize,
     /// Absent while the disk is filled by a fault, or shared with the machine.
     pub(crate) disk_mib: Option<f64>,
 }

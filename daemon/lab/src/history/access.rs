@@ -64,7 +64,7 @@ impl Trust {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Answer {
     pub code: u16,
-    pub warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
     pub body: Value,
 }
 
@@ -113,7 +113,7 @@ impl Access {
 
     /// How many nodes there are; they are numbered from 1.
     #[must_use]
-    pub fn desktops(&self) -> usize {
+    pub(crate) fn desktops(&self) -> usize {
         self.desktops.len()
     }
 
@@ -154,7 +154,7 @@ impl Access {
     }
 
     /// Opens a watch that is silent for at most `silence` before it counts as broken.
-    pub fn watch(&self, desktop: usize, path: &str, silence: Duration) -> Result<Watching, Failure> {
+    pub(crate) fn watch(&self, desktop: usize, path: &str, silence: Duration) -> Result<Watching, Failure> {
         let mut stream = self.connect(desktop, silence).map_err(|error| not_sent(&error))?;
         let no_answer = |error: anyhow::Error| Failure::NoAnswer(format!("{error:#}"));
         self.send(&mut stream, "GET", path, None).map_err(no_answer)?;
@@ -224,7 +224,7 @@ fn not_sent(error: &anyhow::Error) -> Failure {
 }
 
 /// An open watch.
-pub struct Watching {
+pub(crate) struct Watching {
     /// 200, or the stream holds one `Status`.
     pub code: u16,
     reader: BufReader<Stream>,
@@ -232,7 +232,7 @@ pub struct Watching {
 
 impl Watching {
     /// The next whole line; `None` when the server has ended the stream properly.
-    pub fn line(&mut self) -> Result<Option<Value>> {
+    pub(crate) fn line(&mut self) -> Result<Option<Value>> {
         let mut line = String::new();
         self.reader.by_ref().take(LONGEST).read_line(&mut line).context("reading a watch")?;
         if line.is_empty() {

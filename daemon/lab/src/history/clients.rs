@@ -17,7 +17,7 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 /// A dedicated namespace keeps other objects out of lists and watches.
-pub const NAMESPACE: &str = "gaggle-chaos-writes";
+pub(crate) const NAMESPACE: &str = "gaggle-chaos-writes";
 /// Objects of the contended kinds.
 const REGISTERS: usize = 3;
 const LOGS: usize = 2;
@@ -41,7 +41,7 @@ pub struct Stop {
 
 impl Stop {
     /// Signals the end of the run.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         *self.stopped.lock().unwrap_or_else(PoisonError::into_inner) = true;
         self.rung.notify_all();
     }
@@ -51,7 +51,7 @@ impl Stop {
     }
 
     /// Waits for this long or until the run ends. Returns whether it has ended.
-    pub fn wait(&self, time: Duration) -> bool {
+    pub(crate) fn wait(&self, time: Duration) -> bool {
         let stopped = self.stopped.lock().unwrap_or_else(PoisonError::into_inner);
         let waited = self.rung.wait_timeout_while(stopped, time, |stopped| !*stopped);
         *waited.unwrap_or_else(PoisonError::into_inner).0
@@ -65,7 +65,7 @@ pub(crate) fn generations(run: Duration) -> usize {
 }
 
 /// Creates the shared objects, before the first fault.
-pub fn prepare(access: &Access, generations: usize) -> anyhow::Result<()> {
+pub(crate) fn prepare(access: &Access, generations: usize) -> anyhow::Result<()> {
     let space = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}});
     let mut made = vec![("/api/v1/namespaces".to_owned(), space)];
     let logs = (0..generations).flat_map(|generation| (0..LOGS).map(move |log| log_name(generation, log)));
@@ -80,7 +80,7 @@ pub fn prepare(access: &Access, generations: usize) -> anyhow::Result<()> {
 
 /// The path of all `ConfigMap`s of the run.
 #[must_use]
-pub fn collection() -> String {
+pub(crate) fn collection() -> String {
     format!("/api/v1/namespaces/{NAMESPACE}/configmaps")
 }
 
@@ -103,7 +103,12 @@ fn body(name: &str, fields: &Fields, expects: Option<&Version>) -> Value {
 /// # Errors
 ///
 /// Names the first that is not.
-pub fn probe(access: &Access, recorder: &Recorder, number: usize, deadline: Duration) -> anyhow::Result<()> {
+pub(crate) fn probe(
+    access: &Access,
+    recorder: &Recorder,
+    number: usize,
+    deadline: Duration,
+) -> anyhow::Result<()> {
     let seed = Seed::new(0);
     let mut client = Client::new(access, recorder, number, &seed, 1);
     let registers = (0..REGISTERS).map(|register| format!("register-{register}"));
@@ -133,7 +138,7 @@ pub fn probe(access: &Access, recorder: &Recorder, number: usize, deadline: Dura
 }
 
 /// One client.
-pub struct Client<'a> {
+pub(crate) struct Client<'a> {
     access: &'a Access,
     recorder: &'a Recorder,
     number: usize,
@@ -161,7 +166,7 @@ struct Thing {
 impl<'a> Client<'a> {
     /// A client whose choices depend only on the seed.
     #[must_use]
-    pub fn new(
+    pub(crate) fn new(
         access: &'a Access,
         recorder: &'a Recorder,
         number: usize,
@@ -174,7 +179,7 @@ impl<'a> Client<'a> {
     }
 
     /// Works until the run ends.
-    pub fn run(&mut self, stop: &Stop) {
+    pub(crate) fn run(&mut self, stop: &Stop) {
         while !stop.wait(self.seed.between(THINKS_MS.0, THINKS_MS.1)) && self.recorder.has_room() {
             match self.seed.below(10) {
                 0..=3 => self.register(),
@@ -290,7 +295,7 @@ impl<'a> Client<'a> {
 
 /// Performs one action and returns its outcome.
 #[must_use]
-pub fn ask(access: &Access, desktop: usize, action: &Action) -> Outcome {
+pub(crate) fn ask(access: &Access, desktop: usize, action: &Action) -> Outcome {
     let at = |name: &str| format!("{}/{name}", collection());
     let since = |at_least: &Option<u64>| at_least.map_or(String::new(), |r| format!("?resourceVersion={r}"));
     let json = "application/json";
@@ -359,7 +364,7 @@ fn outcome(action: &Action, answer: Result<Answer, Failure>) -> Outcome {
 
 /// An object as the API writes it.
 #[must_use]
-pub fn version(object: &Value) -> Option<Version> {
+pub(crate) fn version(object: &Value) -> Option<Version> {
     let metadata = &object["metadata"];
     let fields = match &object["data"] {
         Value::Null => Fields::new(),
@@ -377,7 +382,7 @@ pub(crate) const NOT_OURS: &str = "kube-root-ca.crt";
 
 /// Parses a list, without the objects that no client created.
 #[must_use]
-pub fn listed(list: &Value) -> Option<(u64, BTreeMap<String, Version>)> {
+pub(crate) fn listed(list: &Value) -> Option<(u64, BTreeMap<String, Version>)> {
     let revision = list["metadata"]["resourceVersion"].as_str()?.parse().ok()?;
     let items = list["items"].as_array()?.iter().map(|object| {
         let name = object["metadata"]["name"].as_str()?;

@@ -14,21 +14,21 @@ use std::time::Instant;
 pub(crate) const MAX_ENTRIES: usize = 2_000_000;
 
 /// The data of a ConfigMap.
-pub type Fields = BTreeMap<String, String>;
+pub(crate) type Fields = BTreeMap<String, String>;
 
 /// An object as a client saw it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Version {
-    pub uid: String,
+    pub(crate) uid: String,
     /// Its `resourceVersion`.
-    pub revision: u64,
-    pub fields: Fields,
+    pub(crate) revision: u64,
+    pub(crate) fields: Fields,
 }
 
 /// What a client asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "verb", rename_all = "lowercase")]
-pub enum Action {
+pub(crate) enum Action {
     Create {
         name: String,
         fields: Fields,
@@ -62,7 +62,7 @@ pub enum Action {
 impl Action {
     /// The object that it is about; none for a list.
     #[must_use]
-    pub fn name(&self) -> Option<&str> {
+    pub(crate) fn name(&self) -> Option<&str> {
         match self {
             Self::Create { name, .. }
             | Self::Replace { name, .. }
@@ -75,7 +75,7 @@ impl Action {
 
     /// What it writes; none for a deletion or a read.
     #[must_use]
-    pub fn written(&self) -> Option<&Fields> {
+    pub(crate) fn written(&self) -> Option<&Fields> {
         match self {
             Self::Create { fields, .. } | Self::Replace { fields, .. } | Self::Merge { fields, .. } => {
                 Some(fields)
@@ -86,7 +86,7 @@ impl Action {
 
     /// Whether it changes anything.
     #[must_use]
-    pub fn writes(&self) -> bool {
+    pub(crate) fn writes(&self) -> bool {
         !matches!(self, Self::Get { .. } | Self::List { .. })
     }
 }
@@ -119,7 +119,7 @@ pub enum Outcome {
 /// What a watcher received.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "lowercase")]
-pub enum Told {
+pub(crate) enum Told {
     /// A full list at this revision, from which the watch restarts.
     Listed {
         revision: u64,
@@ -153,7 +153,7 @@ pub enum Told {
 /// One line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "entry", rename_all = "lowercase")]
-pub enum Entry {
+pub(crate) enum Entry {
     Invoke {
         at_us: u64,
         op: usize,
@@ -190,7 +190,7 @@ pub enum Entry {
 /// Everything recorded, in order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct History {
-    pub entries: Vec<Entry>,
+    pub(crate) entries: Vec<Entry>,
 }
 
 impl History {
@@ -209,7 +209,7 @@ impl History {
 
 /// Records entries as they happen, in memory and in a file.
 #[derive(Debug)]
-pub struct Recorder {
+pub(crate) struct Recorder {
     began: Instant,
     path: PathBuf,
     inner: Mutex<Inner>,
@@ -225,7 +225,7 @@ struct Inner {
 
 impl Recorder {
     /// Begins a history in this file.
-    pub fn create(path: &Path) -> Result<Self> {
+    pub(crate) fn create(path: &Path) -> Result<Self> {
         let file = File::create(path).with_context(|| format!("creating {}", path.display()))?;
         let inner = Inner { file: BufWriter::new(file), entries: Vec::new(), next_op: 0, failed: None };
         Ok(Self { began: Instant::now(), path: path.to_owned(), inner: Mutex::new(inner) })
@@ -241,28 +241,28 @@ impl Recorder {
     }
 
     /// Records an outcome, after the response was read.
-    pub fn complete(&self, op: usize, outcome: &Outcome) {
+    pub(crate) fn complete(&self, op: usize, outcome: &Outcome) {
         self.lock().push(Entry::Complete { at_us: self.now_us(), op, outcome: outcome.clone() });
     }
 
     /// Records a watch event.
-    pub fn watched(&self, watcher: usize, desktop: usize, told: Told) {
+    pub(crate) fn watched(&self, watcher: usize, desktop: usize, told: Told) {
         self.lock().push(Entry::Watch { at_us: self.now_us(), watcher, desktop, told });
     }
 
     /// Records an injected fault.
-    pub fn fault(&self, what: &str) {
+    pub(crate) fn fault(&self, what: &str) {
         self.lock().push(Entry::Fault { at_us: self.now_us(), what: what.to_owned() });
     }
 
     /// Records a node's final state.
-    pub fn last(&self, desktop: usize, items: BTreeMap<String, Version>) {
+    pub(crate) fn last(&self, desktop: usize, items: BTreeMap<String, Version>) {
         self.lock().push(Entry::Final { at_us: self.now_us(), desktop, items });
     }
 
     /// Whether there is room for more.
     #[must_use]
-    pub fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         self.lock().entries.len() < MAX_ENTRIES
     }
 
@@ -273,7 +273,7 @@ impl Recorder {
     }
 
     /// Everything so far; the file holds it as well from now on.
-    pub fn history(&self) -> Result<History> {
+    pub(crate) fn history(&self) -> Result<History> {
         let mut inner = self.lock();
         let failed = inner.failed.take().map_or_else(|| inner.file.flush(), Err);
         failed.with_context(|| format!("writing {}: make room on its disk", self.path.display()))?;

@@ -7,12 +7,12 @@ use super::record::{Entry, History, Outcome};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tally {
     pub ordered: usize,
-    pub kept: usize,
-    pub refused: usize,
-    pub unknown: usize,
+    pub(crate) kept: usize,
+    pub(crate) refused: usize,
+    pub(crate) unknown: usize,
     pub reads: usize,
     pub events: usize,
-    pub faults: usize,
+    pub(crate) faults: usize,
 }
 
 impl std::fmt::Display for Tally {

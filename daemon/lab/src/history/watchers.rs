@@ -17,7 +17,7 @@ const SILENCE: Duration = Duration::from_secs(STREAM_S + 4);
 const RETRY: Duration = Duration::from_millis(50);
 
 /// One watcher.
-pub struct Watcher<'a> {
+pub(crate) struct Watcher<'a> {
     access: &'a Access,
     recorder: &'a Recorder,
     number: usize,
@@ -29,12 +29,12 @@ pub struct Watcher<'a> {
 impl<'a> Watcher<'a> {
     /// A watcher whose choices depend only on the seed.
     #[must_use]
-    pub fn new(access: &'a Access, recorder: &'a Recorder, number: usize, seed: &Seed) -> Self {
+    pub(crate) fn new(access: &'a Access, recorder: &'a Recorder, number: usize, seed: &Seed) -> Self {
         Self { access, recorder, number, seed: seed.part("watcher", number), told: None }
     }
 
     /// Watches until it sees the object of this name, or until `stop`. Returns whether it saw the object.
-    pub fn run(&mut self, last: &str, stop: &Stop) -> bool {
+    pub(crate) fn run(&mut self, last: &str, stop: &Stop) -> bool {
         while self.recorder.has_room() {
             let desktop = 1 + self.seed.below(self.access.desktops());
             let turn = match self.told {
@@ -119,7 +119,7 @@ fn event(line: &Value) -> Result<(String, Told)> {
 }
 
 /// What one node holds, for the end of a history.
-pub fn holds(access: &Access, desktop: usize) -> Result<BTreeMap<String, Version>> {
+pub(crate) fn holds(access: &Access, desktop: usize) -> Result<BTreeMap<String, Version>> {
     let answer = access.ask(desktop, "GET", &collection(), None)?;
     match listed(&answer.body) {
         Some((_, items)) => Ok(items),

@@ -49,7 +49,7 @@ while true; do echo \"$self $(cut -d' ' -f1 /proc/uptime)\" >> /out/$(hostname);
 
 /// The work of one run.
 #[derive(Debug)]
-pub struct Work {
+pub(crate) struct Work {
     dir: PathBuf,
     /// Where at-most-once pods write.
     identities: PathBuf,
@@ -66,7 +66,7 @@ struct Seen {
 
 impl Work {
     /// Starts as much as a run of this length can carry.
-    pub fn start(bench: &Bench, run: Duration) -> Result<Self> {
+    pub(crate) fn start(bench: &Bench, run: Duration) -> Result<Self> {
         let access = Access::to(bench)?;
         fixture::prepare(bench, &access)?;
         let work = Self {
@@ -128,7 +128,7 @@ impl Work {
     }
 
     /// Follows the Job and its pods through any node, until the run ends.
-    pub fn follow(&self, access: &Access, seed: &Seed, stop: &Stop) {
+    pub(crate) fn follow(&self, access: &Access, seed: &Seed, stop: &Stop) {
         std::thread::scope(|scope| {
             scope.spawn(|| self.follow_kind(access, &jobs(), seed.part("jobs", 0), stop));
             self.follow_kind(access, &core("pods"), seed.part("pods", 0), stop);
@@ -186,7 +186,7 @@ impl Work {
     }
 
     /// Waits until all workloads have finished, and returns their records.
-    pub fn end(&self, bench: &Bench) -> Result<Evidence> {
+    pub(crate) fn end(&self, bench: &Bench) -> Result<Evidence> {
         let access = Access::to(bench)?;
         let job = poll(FINISHES_WITHIN, "the Job to complete", || {
             let job: Value = access.get(&format!("{}/{JOB}", jobs()))?;

@@ -1,11 +1,10 @@
 //! Fault injection. What a fault needs for its repair is saved first, so that any process can heal the cluster.
 
 use super::fault::{Fault, Who};
-use super::plan::{Fitting, Plan};
-use super::repair::{Repairs, heal};
+use super::plan::Fitting;
+use super::repair::Repairs;
 use crate::bench::{Bench, ClusterStatus, DISK_MEGABYTES, Desktop, poll};
 use crate::cluster::{Cluster, Setup};
-use crate::history::clients::Stop;
 use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 use std::time::Duration;
@@ -29,28 +28,6 @@ pub fn fit(bench: &Bench, fitting: Fitting) -> Result<ClusterStatus> {
         ..Setup::default()
     };
     Cluster::start(bench, setup).map(|(_, status)| status)
-}
-
-/// Injects a plan's faults into a running cluster, with no workload or report. Ends early at `stop`.
-///
-/// # Errors
-/// If a fault cannot be injected, or the cluster does not recover.
-pub fn carry_out(bench: &Bench, plan: &Plan, stop: &Stop, tell: &dyn Fn(&str)) -> Result<()> {
-    let cluster = Cluster::attach(bench)?;
-    let recover =
-        || poll(SETTLES_WITHIN, "the cluster to recover", || cluster.check_nodes().map(Some)).map(drop);
-    for step in plan.steps.iter().take_while(|_| !stop.is_stopped()) {
-        let roles = Roles::of(&cluster)?;
-        tell(&roles.describe(&step.faults));
-        let injected = step.faults.iter().try_for_each(|fault| inject(&cluster, fault, &roles));
-        stop.wait(step.holds);
-        injected.and(heal(&cluster))?;
-        if step.whole {
-            recover()?;
-        }
-        stop.wait(step.calm);
-    }
-    recover()
 }
 
 /// Which node has which role at one moment.

@@ -64,7 +64,7 @@ pub enum Fault {
 impl Fault {
     /// How many nodes it can take out of the cluster.
     #[must_use]
-    pub fn takes(&self, desktops: usize) -> usize {
+    pub(crate) fn takes(&self, desktops: usize) -> usize {
         match self {
             Self::Kill(who)
             | Self::Crash(who)
@@ -88,7 +88,7 @@ impl Fault {
 
     /// The nodes that it targets; none for a fault of the network or of all nodes.
     #[must_use]
-    pub fn of(&self) -> Vec<Who> {
+    pub(crate) fn of(&self) -> Vec<Who> {
         match self {
             Self::Kill(who)
             | Self::Crash(who)

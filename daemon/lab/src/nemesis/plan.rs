@@ -119,7 +119,7 @@ pub(crate) struct Choices {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Fitting {
     pub(crate) own_clock: bool,
-    pub own_disk: bool,
+    pub(crate) own_disk: bool,
 }
 
 impl Fitting {

@@ -9,11 +9,11 @@ pub(crate) const BYTES_PER_ARGUMENT: usize = 52;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Selection<'a> {
     /// With its braces.
-    pub placeholder: &'a str,
+    pub(crate) placeholder: &'a str,
     /// It stands for a file that lists the results, and not for their paths.
-    pub is_file: bool,
+    pub(crate) is_file: bool,
     /// The end of the names. Empty for all.
-    pub suffix: &'a str,
+    pub(crate) suffix: &'a str,
     /// It stands for the results that do not end so.
     pub(crate) is_inverted: bool,
 }

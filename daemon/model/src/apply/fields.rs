@@ -7,18 +7,18 @@ use std::fmt;
 /// One step of a path, as `FieldsV1` writes it: `f:` a field, `k:` the keys of a list's element, `v:` a plain value in
 /// a set, `i:` a place.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Step(String);
+pub(crate) struct Step(String);
 
 impl Step {
-    pub fn field(name: &str) -> Self {
+    pub(crate) fn field(name: &str) -> Self {
         Self(format!("f:{name}"))
     }
 
-    pub fn keys(keys: &Map<String, Value>) -> Self {
+    pub(crate) fn keys(keys: &Map<String, Value>) -> Self {
         Self(format!("k:{}", Value::Object(keys.clone())))
     }
 
-    pub fn value(value: &Value) -> Self {
+    pub(crate) fn value(value: &Value) -> Self {
         Self(format!("v:{value}"))
     }
 
@@ -56,7 +56,7 @@ impl fmt::Display for Step {
 
 /// A set of fields. That a field is in it says nothing of what it holds, and the other way round.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fields(BTreeMap<Step, Branch>);
+pub(crate) struct Fields(BTreeMap<Step, Branch>);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Branch {
@@ -71,12 +71,12 @@ impl Branch {
 }
 
 impl Fields {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Adds a field; the whole object is none.
-    pub fn insert(&mut self, path: &[Step]) {
+    pub(crate) fn insert(&mut self, path: &[Step]) {
         let Some((first, rest)) = path.split_first() else { return };
         let branch = self.0.entry(first.clone()).or_default();
         match rest {
@@ -85,21 +85,21 @@ impl Fields {
         }
     }
 
-    pub fn has(&self, step: &Step) -> bool {
+    pub(crate) fn has(&self, step: &Step) -> bool {
         self.0.get(step).is_some_and(|branch| branch.is_member)
     }
 
     /// What of the set is below a field.
-    pub fn below(&self, step: &Step) -> Option<&Self> {
+    pub(crate) fn below(&self, step: &Step) -> Option<&Self> {
         self.0.get(step).map(|branch| &branch.below).filter(|below| !below.is_empty())
     }
 
-    pub fn union(mut self, other: &Self) -> Self {
+    pub(crate) fn union(mut self, other: &Self) -> Self {
         self.add(other);
         self
     }
 
-    pub fn add(&mut self, other: &Self) {
+    pub(crate) fn add(&mut self, other: &Self) {
         for (step, theirs) in &other.0 {
             let ours = self.0.entry(step.clone()).or_default();
             ours.is_member |= theirs.is_member;
@@ -107,7 +107,7 @@ impl Fields {
         }
     }
 
-    pub fn intersection(&self, other: &Self) -> Self {
+    pub(crate) fn intersection(&self, other: &Self) -> Self {
         self.filtered(|step, ours| {
             let theirs = other.0.get(step)?;
             let below = ours.below.intersection(&theirs.below);
@@ -116,7 +116,7 @@ impl Fields {
     }
 
     /// The fields that are not in `other`. What is below a field that is in `other` stays.
-    pub fn difference(&self, other: &Self) -> Self {
+    pub(crate) fn difference(&self, other: &Self) -> Self {
         self.filtered(|step, ours| match other.0.get(step) {
             None => Some(ours.clone()),
             Some(theirs) => {
@@ -127,7 +127,7 @@ impl Fields {
     }
 
     /// The set without these fields and everything below them.
-    pub fn without(&self, other: &Self) -> Self {
+    pub(crate) fn without(&self, other: &Self) -> Self {
         self.filtered(|step, ours| match other.0.get(step) {
             None => Some(ours.clone()),
             Some(theirs) if theirs.is_member => None,
@@ -162,13 +162,13 @@ impl Fields {
     }
 
     /// How many fields.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.0.values().map(|branch| usize::from(branch.is_member) + branch.below.count()).sum()
     }
 
     /// The first fields as conflicts name them, as many as there is `room` for their letters: each path has all that it goes
     /// through, so that all paths of a large object are many times as large. One that is too long by itself is cut.
-    pub fn paths(&self, room: &mut usize) -> Vec<String> {
+    pub(crate) fn paths(&self, room: &mut usize) -> Vec<String> {
         let mut paths = Vec::new();
         self.collect_paths("", room, &mut paths);
         paths
@@ -195,7 +195,7 @@ impl Fields {
         }
     }
 
-    pub fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let members = self.0.iter().map(|(step, branch)| {
             let mut below = branch.below.to_json();
             if let (true, false, Some(fields)) =

@@ -33,15 +33,15 @@ pub struct Author {
 /// One manager with its fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manager {
-    pub author: Author,
+    pub(crate) author: Author,
     /// When it last changed what it manages.
-    pub time: String,
-    pub fields: Fields,
+    pub(crate) time: String,
+    pub(crate) fields: Fields,
 }
 
 impl Author {
     /// Whether both are one manager. Whoever applies is the same in every version.
-    pub fn is(&self, other: &Self) -> bool {
+    pub(crate) fn is(&self, other: &Self) -> bool {
         self.name == other.name
             && self.operation == other.operation
             && self.subresource == other.subresource
@@ -49,7 +49,7 @@ impl Author {
     }
 
     /// As conflicts name it.
-    pub fn shown(&self) -> String {
+    pub(crate) fn shown(&self) -> String {
         let mut shown = format!("{:?}", self.name);
         if !self.subresource.is_empty() {
             shown.push_str(&format!(" with subresource {:?}", self.subresource));

@@ -57,7 +57,7 @@ const CONFLICTS_LETTERS: usize = 256 << 10;
 
 /// A field that somebody else manages, and that the one who applies wants otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Conflict {
+pub(crate) struct Conflict {
     /// The manager, as it is shown.
     pub with: String,
     pub field: String,
@@ -66,8 +66,8 @@ pub struct Conflict {
 /// The first of all conflicts, by manager.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflicts {
-    pub shown: Vec<Conflict>,
-    pub count: usize,
+    pub(crate) shown: Vec<Conflict>,
+    pub(crate) count: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

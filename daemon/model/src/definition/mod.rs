@@ -28,7 +28,7 @@ use std::borrow::Cow;
 use structure::Schema;
 
 /// Definitions that are served. More of them, made where nobody counted, are passed over, the newest first.
-pub const DEFINITIONS: usize = 512;
+pub(crate) const DEFINITIONS: usize = 512;
 /// What all definitions may take together, as text: every desktop keeps them read, at several times that size.
 const DEFINITIONS_BYTES: usize = 64 << 20;
 
@@ -148,7 +148,7 @@ fn kind_of(definition: &Value, version: &Value, storage: &str) -> Kind {
 }
 
 impl Version {
-    pub fn node(&self) -> Option<Node<'_>> {
+    pub(crate) fn node(&self) -> Option<Node<'_>> {
         self.model.defined()
     }
 
@@ -166,27 +166,27 @@ impl Version {
     }
 
     /// The cells of one table row.
-    pub fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {
+    pub(crate) fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {
         let name = text(object, "/metadata/name").into();
         std::iter::once(name).chain(self.columns.iter().map(|column| column.cell(object, now))).collect()
     }
 
-    pub fn begin(&self, object: &mut Value) {
+    pub(crate) fn begin(&self, object: &mut Value) {
         if self.has_status {
             remove(object, "status");
         }
     }
 
-    pub fn default(&self, object: &mut Value) {
+    pub(crate) fn default(&self, object: &mut Value) {
         fill::fill(&self.schema, object);
     }
 
-    pub fn validate(&self, object: &Value, before: Option<&Value>, problems: &mut Problems) {
+    pub(crate) fn validate(&self, object: &Value, before: Option<&Value>, problems: &mut Problems) {
         check::check(&self.schema, object, before, "", problems);
     }
 
     /// Metadata is the same for every kind; the rest is checked when it is complete.
-    pub fn decode(&self, object: &Value) -> Result<Value, String> {
+    pub(crate) fn decode(&self, object: &Value) -> Result<Value, String> {
         let mut decoded = object.clone();
         if let Some(metadata) = object.get("metadata") {
             let typed = ObjectMeta::deserialize(metadata).map_err(|error| error.to_string())?;
@@ -197,7 +197,7 @@ impl Version {
     }
 
     /// A stored object in this version: versions are told apart by their schemas alone (conversion strategy None).
-    pub fn shown<'a>(&self, kind: &Kind, object: &'a Value) -> Cow<'a, Value> {
+    pub(crate) fn shown<'a>(&self, kind: &Kind, object: &'a Value) -> Cow<'a, Value> {
         let mut shown = object.clone();
         set(&mut shown, "apiVersion", kind.api_version());
         if let Some(of) = self.node() {
@@ -210,19 +210,19 @@ impl Version {
         }
     }
 
-    pub fn stored(&self, mut object: Value) -> Value {
+    pub(crate) fn stored(&self, mut object: Value) -> Value {
         set(&mut object, "apiVersion", self.storage.as_str());
         object
     }
 
     /// What clients should be told whenever they use the version.
-    pub fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         self.deprecation.iter().cloned().collect()
     }
 }
 
 /// What whoever writes a definition should be told.
-pub fn warnings(definition: &Value) -> Vec<String> {
+pub(crate) fn warnings(definition: &Value) -> Vec<String> {
     let versions = items(definition, "/spec/versions").iter().enumerate();
     let with_rules = versions.filter(|(_, version)| has_rules(version));
     with_rules

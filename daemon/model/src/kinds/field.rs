@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 /// A field as the table has it: its label, where its value is read (JSON pointers, of which the first that leads to one
 /// counts), and what it is taken for where none does.
-pub type Selectable = (&'static str, &'static [&'static str], &'static str);
+pub(crate) type Selectable = (&'static str, &'static [&'static str], &'static str);
 
 /// Those of pods. What controllers made may lack what the API would have filled in.
 pub(super) const POD: &[Selectable] = &[
@@ -54,20 +54,20 @@ pub(super) const EVENT_V1: &[Selectable] = &[
 /// A field that selectors may name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
-    pub label: String,
+    pub(crate) label: String,
     pointers: Vec<String>,
     absent: &'static str,
 }
 
 impl Field {
     /// One that is called by its path, `spec.color`, and is empty where there is none.
-    pub fn at(path: &str) -> Self {
+    pub(crate) fn at(path: &str) -> Self {
         let pointers = vec![format!("/{}", path.replace('.', "/"))];
         Self { label: path.to_owned(), pointers, absent: "" }
     }
 
     /// What an object says there, as selectors compare it.
-    pub fn read<'a>(&self, object: &'a Value) -> Cow<'a, str> {
+    pub(crate) fn read<'a>(&self, object: &'a Value) -> Cow<'a, str> {
         let mut found = self.pointers.iter().filter_map(|pointer| match object.pointer(pointer)? {
             Value::String(text) if !text.is_empty() => Some(Cow::Borrowed(text.as_str())),
             Value::Bool(is) => Some(Cow::Owned(is.to_string())),

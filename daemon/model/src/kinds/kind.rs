@@ -120,7 +120,7 @@ impl Kind {
     }
 
     /// The field that a selector calls so; `None` if it may not name it.
-    pub fn field(&self, label: &str) -> Option<Field> {
+    pub(crate) fn field(&self, label: &str) -> Option<Field> {
         match label {
             "metadata.name" | "metadata.namespace" => Some(Field::at(label)),
             label => self.fields.iter().find(|field| field.label == label).cloned(),
@@ -185,14 +185,14 @@ impl Kind {
     }
 
     /// Adds the schema of the Kubernetes type, and tells its name; `None` for a kind that people defined.
-    pub fn describe(&self, generator: &mut SchemaGenerator) -> Option<String> {
+    pub(crate) fn describe(&self, generator: &mut SchemaGenerator) -> Option<String> {
         match self.by() {
             Ok(entry) => Some((entry.schema)(generator)),
             Err(_) => None,
         }
     }
 
-    pub fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {
+    pub(crate) fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {
         match self.by() {
             Ok(entry) => (entry.cells)(object, now),
             Err(version) => version.cells(&version.shown(self, object), now),
@@ -250,7 +250,7 @@ impl Kind {
         self.definition().is_some()
     }
 
-    pub fn check_name(&self, name: &str) -> Result<(), String> {
+    pub(crate) fn check_name(&self, name: &str) -> Result<(), String> {
         match self.by() {
             Ok(entry) => (entry.name)(name),
             Err(_) => validate::subdomain(name),

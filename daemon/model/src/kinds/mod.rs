@@ -25,7 +25,8 @@ pub(crate) mod version;
 pub(crate) mod vertical;
 
 pub use catalogue::{Catalogue, Kinds};
-pub use field::{Field, Selectable};
+pub use field::Field;
+pub(crate) use field::Selectable;
 pub use kind::{Kind, Names};
 pub use strategy::{Propagation, Strategy};
 
@@ -95,7 +96,7 @@ pub enum Keeping {
 }
 
 /// One kind of Kubernetes' own, as the table has it.
-pub struct Entry {
+pub(crate) struct Entry {
     /// Empty for the core group.
     pub group: &'static str,
     pub version: &'static str,

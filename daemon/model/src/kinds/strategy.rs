@@ -32,7 +32,7 @@ pub struct Strategy {
     /// What a client is told that left this open; empty: nothing.
     pub propagation_warning: &'static str,
     /// The field whose changes `metadata.generation` counts; empty: objects have no such number.
-    pub counted: &'static str,
+    pub(crate) counted: &'static str,
     /// What whoever writes an object is told whose promise nobody keeps here; empty: nothing.
     pub(crate) unheeded: &'static str,
 }
@@ -57,7 +57,7 @@ impl Strategy {
     pub(crate) const MADE_BY_PUT: Self = Self { creates_on_update: true, ..Self::USUAL };
 
     /// The same where `metadata.generation` counts the changes of this field.
-    pub const fn counting(self, field: &'static str) -> Self {
+    pub(crate) const fn counting(self, field: &'static str) -> Self {
         Self { counted: field, ..self }
     }
 

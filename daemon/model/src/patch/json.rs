@@ -21,7 +21,7 @@ const LOOKS: usize = 16;
 pub struct JsonPatch(json_patch::Patch);
 
 impl JsonPatch {
-    pub fn parse(value: Value) -> Result<Self, ApiError> {
+    pub(crate) fn parse(value: Value) -> Result<Self, ApiError> {
         let count = value.as_array().map_or(0, Vec::len);
         if count > OPERATIONS {
             let message =
@@ -38,7 +38,7 @@ impl JsonPatch {
         self.0.0.iter().any(|operation| matches!(operation, PatchOperation::Test(_)))
     }
 
-    pub fn apply(&self, object: &Value) -> Result<Value, ApiError> {
+    pub(crate) fn apply(&self, object: &Value) -> Result<Value, ApiError> {
         let mut object = object.clone();
         let (mut copied, mut deepest, mut looks) = (0, levels(&object), 0);
         for operation in &self.0.0 {

@@ -119,7 +119,8 @@ fn list_of(rules: &FieldRules) -> List {
 #[cfg(test)]
 mod tests {
     use crate::kinds;
-    use crate::schema::{self, Elements, Node, Scalar, Shape};
+    use crate::schema;
+    use crate::types::{Elements, Node, Scalar, Shape};
 
     fn at(kind: (&str, &str, &str), path: &str) -> Node<'static> {
         let root = schema::of(kind.0, kind.1, kind.2).unwrap();

@@ -8,8 +8,9 @@
 mod compile;
 mod defined;
 
+pub(crate) use crate::types::Shape;
 pub(crate) use crate::types::messages;
-pub use crate::types::{Elements, List, Model, Node, Scalar, Shape, rules};
+pub use crate::types::{Elements, Model, Node, rules};
 
 use super::kinds::{self, Kind};
 use super::review_kinds::{self, Review};
@@ -27,7 +28,7 @@ use std::sync::LazyLock;
 pub const REFERENCE: &str = "#/components/schemas/";
 
 /// Adds the schema of one type, and tells its name.
-pub type Describe = fn(&mut SchemaGenerator) -> String;
+pub(crate) type Describe = fn(&mut SchemaGenerator) -> String;
 
 /// What answers and bodies are made of beside the kinds.
 const AROUND: &[Describe] = &[
@@ -78,7 +79,7 @@ pub fn definitions() -> Definitions {
 }
 
 /// See [`Describe`].
-pub fn describe<T: JsonSchema>(generator: &mut SchemaGenerator) -> String {
+pub(crate) fn describe<T: JsonSchema>(generator: &mut SchemaGenerator) -> String {
     generator.subschema_for::<T>();
     T::schema_name().into_owned()
 }

@@ -24,7 +24,7 @@ const PATTERNS: usize = 512;
 const DEFAULTS_BYTES: usize = BODY_BYTES;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Type {
+pub(crate) enum Type {
     Object,
     Array,
     String,
@@ -34,7 +34,7 @@ pub enum Type {
 }
 
 impl Type {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Object => "object",
             Self::Array => "array",
@@ -57,7 +57,7 @@ const TYPES: &[(&str, Type)] = &[
 
 /// How a list's elements are told apart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum ListType {
+pub(crate) enum ListType {
     #[default]
     Atomic,
     Set,
@@ -66,7 +66,7 @@ pub enum ListType {
 
 /// What a field holds where it is left out, and its size as text.
 #[derive(Clone, Debug)]
-pub struct Preset {
+pub(crate) struct Preset {
     pub value: Value,
     pub bytes: usize,
 }
@@ -75,39 +75,39 @@ pub struct Preset {
 #[derive(Debug, Default)]
 pub struct Schema {
     /// None: of any type.
-    pub kind: Option<Type>,
-    pub properties: BTreeMap<String, Schema>,
+    pub(crate) kind: Option<Type>,
+    pub(crate) properties: BTreeMap<String, Schema>,
     /// What the values of other keys are, of a map.
-    pub additional: Option<Box<Schema>>,
-    pub items: Option<Box<Schema>>,
-    pub required: Vec<String>,
-    pub nullable: bool,
+    pub(crate) additional: Option<Box<Schema>>,
+    pub(crate) items: Option<Box<Schema>>,
+    pub(crate) required: Vec<String>,
+    pub(crate) nullable: bool,
     /// Whether fields that are not named stay.
     pub(crate) preserves: bool,
     /// Whether it is an object with a kind and metadata.
     pub(crate) embedded: bool,
     pub(crate) int_or_string: bool,
-    pub default: Option<Preset>,
-    pub list: ListType,
+    pub(crate) default: Option<Preset>,
+    pub(crate) list: ListType,
     pub(crate) is_atomic_map: bool,
-    pub options: Vec<Value>,
-    pub pattern: Option<Arc<Pattern>>,
-    pub format: String,
-    pub least: Option<Bound>,
-    pub most: Option<Bound>,
+    pub(crate) options: Vec<Value>,
+    pub(crate) pattern: Option<Arc<Pattern>>,
+    pub(crate) format: String,
+    pub(crate) least: Option<Bound>,
+    pub(crate) most: Option<Bound>,
     pub(crate) multiple_of: Option<f64>,
-    pub lengths: Range,
-    pub counts: Range,
-    pub sizes: Range,
+    pub(crate) lengths: Range,
+    pub(crate) counts: Range,
+    pub(crate) sizes: Range,
     pub(crate) all_of: Vec<Schema>,
     pub(crate) any_of: Vec<Schema>,
     pub(crate) one_of: Vec<Schema>,
-    pub not: Option<Box<Schema>>,
+    pub(crate) not: Option<Box<Schema>>,
 }
 
 /// A number that a value may not go beyond.
 #[derive(Clone, Debug)]
-pub struct Bound {
+pub(crate) struct Bound {
     /// As it was written.
     pub shown: String,
     pub number: f64,
@@ -116,7 +116,7 @@ pub struct Bound {
 
 /// How many there may be: characters, elements, fields.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Range {
+pub(crate) struct Range {
     pub least: Option<u64>,
     pub most: Option<u64>,
 }

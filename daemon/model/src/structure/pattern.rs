@@ -8,13 +8,13 @@ const PATTERN_BYTES: usize = 64 * 1024;
 
 /// A pattern, as it was written and as it is asked.
 #[derive(Debug)]
-pub struct Pattern {
+pub(crate) struct Pattern {
     pub text: String,
     regex: Regex,
 }
 
 impl Pattern {
-    pub fn matches(&self, text: &str) -> bool {
+    pub(crate) fn matches(&self, text: &str) -> bool {
         self.regex.is_match(text)
     }
 }

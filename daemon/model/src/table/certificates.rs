@@ -6,7 +6,7 @@ use crate::value::{int, items, text};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-pub const REQUEST: &[Column] = &[
+pub(crate) const REQUEST: &[Column] = &[
     name_column(),
     column("Age"),
     column("SignerName"),
@@ -15,7 +15,7 @@ pub const REQUEST: &[Column] = &[
     column("Condition"),
 ];
 
-pub fn request(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn request(object: &Value, now: Timestamp) -> Vec<Value> {
     vec![
         name(object),
         age(object, now),

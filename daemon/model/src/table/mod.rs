@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 
 /// When a column is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shown {
+pub(crate) enum Shown {
     Always,
     /// Only with `-o wide`.
     Wide,
@@ -31,7 +31,7 @@ pub enum Shown {
 
 /// One column of a kind's table.
 #[derive(Debug)]
-pub struct Column {
+pub(crate) struct Column {
     pub name: &'static str,
     /// `string`, `integer`.
     pub kind: &'static str,
@@ -42,7 +42,7 @@ pub struct Column {
 
 impl Column {
     /// As `columnDefinitions` holds it.
-    pub fn definition(&self) -> Value {
+    pub(crate) fn definition(&self) -> Value {
         json!({"name": self.name, "type": self.kind, "format": self.format, "description": self.name,
             "priority": i32::from(self.shown == Shown::Wide)})
     }

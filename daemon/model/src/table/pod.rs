@@ -18,7 +18,7 @@ pub(crate) const COLUMNS: &[Column] = &[
     wide("Readiness Gates"),
 ];
 
-pub fn cells(pod: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn cells(pod: &Value, now: Timestamp) -> Vec<Value> {
     let summary = summarize(pod);
     let restarts = match summary.last_restart {
         Some(last) if summary.restarts > 0 => {

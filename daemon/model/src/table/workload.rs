@@ -6,7 +6,7 @@ use crate::value::{flag, int, is_set, items, text};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-pub const DEPLOYMENT: &[Column] = &[
+pub(crate) const DEPLOYMENT: &[Column] = &[
     name_column(),
     column("Ready"),
     number("Up-to-date"),
@@ -17,7 +17,7 @@ pub const DEPLOYMENT: &[Column] = &[
     wide("Selector"),
 ];
 
-pub fn deployment(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn deployment(object: &Value, now: Timestamp) -> Vec<Value> {
     let count = |field: &str| int(object, &format!("/status/{field}")).unwrap_or(0);
     let wanted = int(object, "/spec/replicas").unwrap_or(0);
     let mut cells = vec![
@@ -65,10 +65,10 @@ pub(crate) fn replication_controller(object: &Value, now: Timestamp) -> Vec<Valu
     cells
 }
 
-pub const POD_TEMPLATE: &[Column] =
+pub(crate) const POD_TEMPLATE: &[Column] =
     &[name_column(), column("Containers"), column("Images"), column("Pod Labels")];
 
-pub fn pod_template(object: &Value, _: Timestamp) -> Vec<Value> {
+pub(crate) fn pod_template(object: &Value, _: Timestamp) -> Vec<Value> {
     let [names, images] = template(object, "/template/spec");
     vec![name(object), names, images, labels(object, "/template/metadata/labels").into()]
 }
@@ -135,7 +135,7 @@ fn target(metric: &Value, status: &Value) -> String {
 pub(crate) const STATEFUL_SET: &[Column] =
     &[name_column(), column("Ready"), column("Age"), wide("Containers"), wide("Images")];
 
-pub fn stateful_set(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn stateful_set(object: &Value, now: Timestamp) -> Vec<Value> {
     let ready = int(object, "/status/readyReplicas").unwrap_or(0);
     let wanted = int(object, "/spec/replicas").unwrap_or(0);
     let mut cells = vec![name(object), format!("{ready}/{wanted}").into(), age(object, now)];
@@ -157,7 +157,7 @@ pub(crate) const DAEMON_SET: &[Column] = &[
     wide("Selector"),
 ];
 
-pub fn daemon_set(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn daemon_set(object: &Value, now: Timestamp) -> Vec<Value> {
     let count = |field: &str| Value::from(int(object, &format!("/status/{field}")).unwrap_or(0));
     let mut cells = vec![
         name(object),
@@ -192,7 +192,7 @@ pub(crate) fn controller_revision(object: &Value, now: Timestamp) -> Vec<Value> 
     ]
 }
 
-pub const JOB: &[Column] = &[
+pub(crate) const JOB: &[Column] = &[
     name_column(),
     column("Status"),
     column("Completions"),
@@ -203,7 +203,7 @@ pub const JOB: &[Column] = &[
     wide("Selector"),
 ];
 
-pub fn job(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn job(object: &Value, now: Timestamp) -> Vec<Value> {
     let succeeded = int(object, "/status/succeeded").unwrap_or(0);
     let parallelism = int(object, "/spec/parallelism").unwrap_or(0);
     let completions = match int(object, "/spec/completions") {
@@ -266,7 +266,7 @@ pub(crate) const CRON_JOB: &[Column] = &[
     wide("Selector"),
 ];
 
-pub fn cron_job(object: &Value, now: Timestamp) -> Vec<Value> {
+pub(crate) fn cron_job(object: &Value, now: Timestamp) -> Vec<Value> {
     let zone = text(object, "/spec/timeZone");
     let last = match text(object, "/status/lastScheduleTime") {
         "" => "<none>".to_owned(),

@@ -20,8 +20,8 @@ pub(crate) enum Form {
 #[derive(Debug)]
 pub(crate) struct Field {
     number: u64,
-    pub name: &'static str,
-    pub form: Form,
+    pub(crate) name: &'static str,
+    pub(crate) form: Form,
     /// Whether an empty value is another thing than none.
     pub(crate) is_pointer: bool,
 }

@@ -41,17 +41,17 @@ pub(crate) enum Type {
 
 #[derive(Debug)]
 pub(crate) struct Field {
-    pub of: Id,
-    pub retains_keys: bool,
-    pub is_replaced: bool,
-    pub is_granular: bool,
-    pub default: Option<Value>,
+    pub(crate) of: Id,
+    pub(crate) retains_keys: bool,
+    pub(crate) is_replaced: bool,
+    pub(crate) is_granular: bool,
+    pub(crate) default: Option<Value>,
     pub(crate) omits_empty: bool,
 }
 
 /// What a plain value is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scalar {
+pub(crate) enum Scalar {
     Text,
     /// An amount, which may be written as a number.
     Quantity,
@@ -63,7 +63,7 @@ pub enum Scalar {
 
 /// How a list's elements are told apart.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct List {
+pub(crate) struct List {
     /// By server-side apply.
     pub elements: Elements,
     /// By strategic merge patches. Where there are several keys these go by the first.
@@ -90,7 +90,7 @@ pub struct Node<'a> {
 
 /// What a value is taken apart into.
 #[derive(Clone, Copy, Debug)]
-pub enum Shape<'a> {
+pub(crate) enum Shape<'a> {
     Scalar(Scalar),
     /// Anything, which is taken whole.
     Any,
@@ -106,7 +106,7 @@ pub enum Shape<'a> {
 }
 
 impl<'a> Node<'a> {
-    pub fn shape(self) -> Shape<'a> {
+    pub(crate) fn shape(self) -> Shape<'a> {
         match self.of {
             Type::Scalar(scalar) => Shape::Scalar(*scalar),
             Type::Boolean => Shape::Scalar(Scalar::Other),
@@ -176,7 +176,7 @@ impl<'a> Node<'a> {
     }
 
     /// What the field means where it is not written.
-    pub fn default(self) -> Option<&'a Value> {
+    pub(crate) fn default(self) -> Option<&'a Value> {
         self.field?.default.as_ref()
     }
 
@@ -191,7 +191,7 @@ impl<'a> Node<'a> {
 }
 
 impl Model {
-    pub fn root(&self, group: &str, version: &str, kind: &str) -> Option<Node<'_>> {
+    pub(crate) fn root(&self, group: &str, version: &str, kind: &str) -> Option<Node<'_>> {
         self.node(*self.roots.get(&(group, version, kind))?)
     }
 

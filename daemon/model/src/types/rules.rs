@@ -39,7 +39,7 @@ pub fn of(type_name: &str) -> Option<&'static TypeRules> {
 }
 
 /// `core.v1.PodSpec` of `io.k8s.api.core.v1.PodSpec`.
-pub fn short(type_name: &str) -> &str {
+pub(crate) fn short(type_name: &str) -> &str {
     let known = [
         "io.k8s.api.",
         "io.k8s.apimachinery.pkg.apis.",

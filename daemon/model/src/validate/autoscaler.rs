@@ -15,7 +15,7 @@ pub(crate) const SOURCES: [(&str, &str); 5] = [
 const LONGEST_WINDOW_S: i64 = 3600;
 const LONGEST_PERIOD_S: i64 = 1800;
 
-pub fn autoscaler(object: &Value, problems: &mut Problems) {
+pub(crate) fn autoscaler(object: &Value, problems: &mut Problems) {
     let (least, most) = (int(object, "/spec/minReplicas"), int(object, "/spec/maxReplicas").unwrap_or(0));
     if let Some(least) = least.filter(|least| *least < 1) {
         problems.invalid("spec.minReplicas", &least.into(), "must be greater than or equal to 1");

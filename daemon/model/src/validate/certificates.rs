@@ -39,7 +39,7 @@ const DECISIONS: [&str; 3] = ["Approved", "Denied", "Failed"];
 /// Seconds that a certificate has to hold at least.
 const SHORTEST: i64 = 600;
 
-pub fn request(object: &Value, problems: &mut Problems) {
+pub(crate) fn request(object: &Value, problems: &mut Problems) {
     let pem = STANDARD.decode(text(object, "/spec/request")).unwrap_or_default();
     if CertificateSigningRequestDer::from_pem_slice(&pem).is_err() {
         let why = "PEM block type must be CERTIFICATE REQUEST";

@@ -27,7 +27,7 @@ mod volume;
 pub mod workload;
 
 use crate::names;
-pub use crate::names::{label, subdomain};
+pub(crate) use crate::names::{label, subdomain};
 pub(crate) use crate::names::{label_1035, label_value, path_segment, qualified_name};
 pub use crate::problems::Problems;
 pub use quantity::FORM as QUANTITY_FORM;

@@ -11,7 +11,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 /// How long a client may be kept with one endpoint: a day.
 const LONGEST_AFFINITY_S: i64 = 86_400;
 
-pub fn service(object: &Value, problems: &mut Problems) {
+pub(crate) fn service(object: &Value, problems: &mut Problems) {
     let kind = text(object, "/spec/type");
     problems.one_of("spec.type", kind, &["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"]);
     let ports = items(object, "/spec/ports");

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 const RESIZABLE: [&str; 2] = ["cpu", "memory"];
 
-pub fn autoscaler(object: &Value, problems: &mut Problems) {
+pub(crate) fn autoscaler(object: &Value, problems: &mut Problems) {
     for field in ["kind", "name"] {
         if text(object, &format!("/spec/targetRef/{field}")).is_empty() {
             problems.required(&format!("spec.targetRef.{field}"), "name the workload whose pods are sized");

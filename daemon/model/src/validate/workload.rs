@@ -10,7 +10,7 @@ const INDEXED_COMPLETIONS: i64 = 100_000;
 /// A CronJob's name leaves room for the time that is appended to its Jobs' names.
 const CRON_JOB_NAME: usize = 52;
 
-pub fn deployment(object: &Value, problems: &mut Problems) {
+pub(crate) fn deployment(object: &Value, problems: &mut Problems) {
     replicated(object, problems);
     for field in ["minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds"] {
         problems.not_negative(&format!("spec.{field}"), object.pointer(&format!("/spec/{field}")));
@@ -45,7 +45,7 @@ pub(crate) fn replica_set(object: &Value, problems: &mut Problems) {
 /// A pod's name is the set's, a dash and a number, and also its host name.
 const STATEFUL_SET_NAME: usize = 52;
 
-pub fn stateful_set(object: &Value, problems: &mut Problems) {
+pub(crate) fn stateful_set(object: &Value, problems: &mut Problems) {
     let name = text(object, "/metadata/name");
     if name.len() > STATEFUL_SET_NAME {
         let why = format!("must be no more than {STATEFUL_SET_NAME} characters");
@@ -102,7 +102,7 @@ pub(crate) fn stateful_set_update(new: &Value, old: &Value, problems: &mut Probl
     }
 }
 
-pub fn daemon_set(object: &Value, problems: &mut Problems) {
+pub(crate) fn daemon_set(object: &Value, problems: &mut Problems) {
     workload("DaemonSet", object, problems);
     for field in ["minReadySeconds", "revisionHistoryLimit"] {
         problems.not_negative(&format!("spec.{field}"), object.pointer(&format!("/spec/{field}")));
@@ -161,7 +161,7 @@ pub(crate) fn replication_controller(object: &Value, problems: &mut Problems) {
     }
 }
 
-pub fn pod_template(object: &Value, problems: &mut Problems) {
+pub(crate) fn pod_template(object: &Value, problems: &mut Problems) {
     template("template", object, "/template", problems);
 }
 
@@ -258,7 +258,7 @@ pub(crate) fn immutable_selector(new: &Value, old: &Value, problems: &mut Proble
     problems.same("spec.selector", new.pointer("/spec/selector"), old.pointer("/spec/selector"));
 }
 
-pub fn job(object: &Value, problems: &mut Problems) {
+pub(crate) fn job(object: &Value, problems: &mut Problems) {
     job_spec("spec", object, "/spec", problems);
     let empty = Value::Null;
     let selector = object.pointer("/spec/selector").unwrap_or(&empty);
@@ -376,7 +376,7 @@ pub(crate) fn job_update(new: &Value, old: &Value, problems: &mut Problems) {
     problems.same("spec.template", Some(&new), Some(&old));
 }
 
-pub fn cron_job(object: &Value, problems: &mut Problems) {
+pub(crate) fn cron_job(object: &Value, problems: &mut Problems) {
     let name = text(object, "/metadata/name");
     if name.len() > CRON_JOB_NAME {
         let why = format!("must be no more than {CRON_JOB_NAME} characters");

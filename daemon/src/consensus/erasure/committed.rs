@@ -13,13 +13,13 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 pub(in crate::consensus) struct Eraser {
-    pub view: View,
-    pub intent: Intent,
+    pub(crate) view: View,
+    pub(crate) intent: Intent,
     /// The local Raft instance.
     pub(crate) instance: watch::Receiver<Option<Group>>,
-    pub replica: Arc<Mutex<ReplicaFile>>,
+    pub(crate) replica: Arc<Mutex<ReplicaFile>>,
     /// The data directory.
-    pub dir: PathBuf,
+    pub(crate) dir: PathBuf,
 }
 
 impl Eraser {

@@ -49,11 +49,11 @@ const NEVER: Duration = Duration::from_secs(3600);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::consensus) struct Leading {
     /// The lineage and the term that this node leads.
-    pub of: Option<(Lineage, u64)>,
-    pub acts: bool,
-    pub count: Option<Count>,
+    pub(crate) of: Option<(Lineage, u64)>,
+    pub(crate) acts: bool,
+    pub(crate) count: Option<Count>,
     /// The peers whose leases are valid now.
-    pub held: Arc<BTreeSet<String>>,
+    pub(crate) held: Arc<BTreeSet<String>>,
 }
 
 /// The current leases, for callers that need an exact answer.

@@ -23,12 +23,12 @@ const NOTED_WITHIN: Duration = Duration::from_millis(200);
 /// A leader that asked this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::consensus) struct HeardLeader {
-    pub lineage: Lineage,
-    pub peer: PeerId,
-    pub term: u64,
-    pub acting: bool,
-    pub count: Count,
-    pub at_ms: u64,
+    pub(crate) lineage: Lineage,
+    pub(crate) peer: PeerId,
+    pub(crate) term: u64,
+    pub(crate) acting: bool,
+    pub(crate) count: Count,
+    pub(crate) at_ms: u64,
 }
 
 impl HeardLeader {

@@ -11,9 +11,9 @@ use tokio::sync::{mpsc, oneshot};
 
 /// A peer's request for the shell, which owns this node's group membership.
 pub(in crate::consensus) struct Errand {
-    pub from: PeerId,
-    pub request: Request,
-    pub answer: oneshot::Sender<Answer>,
+    pub(crate) from: PeerId,
+    pub(crate) request: Request,
+    pub(crate) answer: oneshot::Sender<Answer>,
 }
 
 /// Serves peers until the transport ends, and reports leaders of newer epochs to the shell.

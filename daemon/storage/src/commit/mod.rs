@@ -82,7 +82,7 @@ pub(crate) fn batch_length<'a>(operations: impl IntoIterator<Item = &'a Operatio
 impl Storage {
     /// Commits an operation whose `new` pieces this node has stored, and returns once the local replica shows it.
     /// Without quorum it waits.
-    pub async fn commit(
+    pub(crate) async fn commit(
         &self,
         volume: &str,
         session: Option<Session>,
@@ -239,7 +239,7 @@ impl Storage {
 
     /// Waits until the local replica has all that was committed before this call. Without a leader, reads go on
     /// from the replica as it is.
-    pub async fn catch_up(&self) {
+    pub(crate) async fn catch_up(&self) {
         if let Some(leader) = self.config.cluster.leader().filter(|leader| *leader != self.config.id)
             && let Ok(Ok(revision)) = timeout(CATCH_UP, self.revision_of(leader)).await
             && timeout(CATCH_UP, self.config.view.reached(revision)).await.is_err()

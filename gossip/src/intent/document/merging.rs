@@ -13,7 +13,7 @@ const CHANGES_BYTES: usize = 4 * 1024;
 impl Document {
     /// Merges changes, in any order and any number of times. True if the document is different afterwards. On an
     /// error the document may hold a part of them: drop it.
-    pub fn apply(&mut self, changes: Vec<Change>) -> Result<bool, DocumentError> {
+    pub(crate) fn apply(&mut self, changes: Vec<Change>) -> Result<bool, DocumentError> {
         let before = (self.heads(), self.pending.len());
         let incoming: BTreeSet<ChangeHash> = changes.iter().map(Change::hash).collect();
         for change in changes {

@@ -45,7 +45,7 @@ impl Document {
     }
 
     /// Whether all these changes of an earlier incarnation are part of this one.
-    pub fn continues(&self, heads: &[[u8; 32]]) -> bool {
+    pub(crate) fn continues(&self, heads: &[[u8; 32]]) -> bool {
         let replaced = self.replaced();
         !replaced.is_empty() && heads.iter().all(|head| replaced.contains(&id(head)))
     }

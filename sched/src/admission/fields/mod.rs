@@ -40,8 +40,8 @@ const UNSUPPORTED_VOLUMES: [&str; 21] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// Such as `spec.containers[0].volumeDevices`.
-    pub path: String,
-    pub why: &'static str,
+    pub(crate) path: String,
+    pub(crate) why: &'static str,
     /// The pod must not start without it.
     pub blocks: bool,
 }

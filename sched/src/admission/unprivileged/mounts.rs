@@ -96,7 +96,7 @@ impl AllowedMounts {
     }
 
     /// The cluster's list.
-    pub fn of(store: &Store) -> Self {
+    pub(crate) fn of(store: &Store) -> Self {
         let namespace = store.get(&Key::of::<Namespace>("", "kube-system"));
         Self::from_annotation(namespace.and_then(|namespace| namespace.annotation(ALLOWED_MOUNTS)))
     }

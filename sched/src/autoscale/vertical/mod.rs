@@ -6,8 +6,9 @@ mod histogram;
 mod peaks;
 mod policy;
 
+pub(crate) use policy::Mode;
 pub(crate) use policy::complete;
-pub use policy::{AUTOSCALERS, Autoscaler, Mode, Recommendations};
+pub use policy::{AUTOSCALERS, Autoscaler, Recommendations};
 
 use super::TargetPod;
 use crate::controller::loaded::Loaded;

@@ -19,13 +19,13 @@ pub(super) type Quantities = BTreeMap<String, Quantity>;
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Autoscaler {
-    pub spec: Spec,
+    pub(crate) spec: Spec,
     pub status: Status,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Spec {
+pub(crate) struct Spec {
     pub target_ref: TargetRef,
     pub update_policy: UpdatePolicy,
     pub resource_policy: ResourcePolicy,
@@ -33,20 +33,20 @@ pub struct Spec {
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
-pub struct TargetRef {
+pub(crate) struct TargetRef {
     pub kind: String,
     pub name: String,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct UpdatePolicy {
+pub(crate) struct UpdatePolicy {
     pub(crate) update_mode: Mode,
     pub(crate) min_replicas: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-pub enum Mode {
+pub(crate) enum Mode {
     Off,
     Initial,
     Recreate,
@@ -58,7 +58,7 @@ pub enum Mode {
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct ResourcePolicy {
+pub(crate) struct ResourcePolicy {
     pub(crate) container_policies: Vec<ContainerPolicy>,
 }
 
@@ -90,7 +90,7 @@ pub struct Recommendations {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Recommendation {
-    pub container_name: String,
+    pub(crate) container_name: String,
     pub target: Quantities,
     pub(crate) lower_bound: Quantities,
     pub(crate) upper_bound: Quantities,
@@ -119,7 +119,7 @@ impl ContainerPolicy {
 
 impl Autoscaler {
     /// Whether the target controls the pod, directly or through a ReplicaSet or Job.
-    pub fn covers(&self, store: &Store, pod: &Pod) -> bool {
+    pub(crate) fn covers(&self, store: &Store, pod: &Pod) -> bool {
         let Some(owner) = controller_of(&pod.metadata) else { return false };
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let parent = match owner.kind.as_str() {
@@ -145,7 +145,7 @@ impl Autoscaler {
     }
 
     /// The pod with the recommended requests. Limits keep their ratio to the requests.
-    pub fn resized(&self, pod: &Pod) -> Pod {
+    pub(crate) fn resized(&self, pod: &Pod) -> Pod {
         let mut pod = pod.clone();
         for container in pod.spec.iter_mut().flat_map(|spec| &mut spec.containers) {
             let policy = self.policy(&container.name);

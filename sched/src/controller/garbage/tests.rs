@@ -244,10 +244,10 @@ fn a_pod_is_deleted_by_the_rule_that_fits_it() {
     assert!(deletion::delete(&running, object, Grace::AsSpecified, &world.now).is_none(), "marked once");
     let sooner = deletion::delete(&running, object, Grace::Seconds(1), &world.now);
     assert!(matches!(sooner, Some(Write::Put { .. })), "a shorter grace hastens it");
-    assert!(!deletion::removable(&running, object), "its agent has to stop it");
+    assert!(object.is_terminating(), "it stays until its agent has stopped it");
     assert!(matches!(deletion::finish(&running, object), Some(Write::Delete { .. })));
     world.delete(&held);
     let object = world.store.get(&held).unwrap();
-    assert!(!deletion::removable(&held, object));
+    assert!(object.is_terminating(), "its finalizer holds it");
     assert!(matches!(deletion::without_finalizer(&held, object, "x/y"), Some(Write::Delete { .. })));
 }

@@ -35,7 +35,7 @@ pub(super) struct Ledgers {
 pub(super) struct Ledger {
     open: BTreeSet<Key>,
     /// Active pods without a node. In an Indexed Job, each has an index that no other one of them has.
-    pub queued: BTreeSet<Key>,
+    pub(crate) queued: BTreeSet<Key>,
     pub(crate) queued_indexes: Indexes,
     /// How many counted successes ended at each time.
     successes: BTreeMap<Option<Time>, usize>,

@@ -43,17 +43,17 @@ impl Groups {
 
 /// What is counted so far, and what counting does to the pods.
 pub(super) struct Tally {
-    pub completed: Indexes,
+    pub(crate) completed: Indexes,
     pub(crate) failed_indexes: Indexes,
-    pub succeeded: i32,
+    pub(crate) succeeded: i32,
     /// Counts against `backoffLimit`.
-    pub failed: i32,
+    pub(crate) failed: i32,
     /// Why a rule of the failure policy gives the Job up.
     pub(crate) job_failure: Option<String>,
     /// Finalizers that come off in the same transaction.
     pub(crate) releases: Vec<Write>,
     /// Finished pods are left over for the next transaction.
-    pub unfinished: bool,
+    pub(crate) unfinished: bool,
 }
 
 pub(super) fn is_indexed(spec: &JobSpec) -> bool {

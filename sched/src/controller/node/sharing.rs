@@ -38,7 +38,7 @@ pub enum Sharing {
 }
 
 impl Sharing {
-    pub fn parse(reason: &str) -> Option<Self> {
+    pub(crate) fn parse(reason: &str) -> Option<Self> {
         let all = [Self::OwnerAway, Self::InHours, Self::OwnerPresent, Self::OutsideHours, Self::Paused];
         all.into_iter().find(|sharing| sharing.reason() == reason)
     }
@@ -59,7 +59,7 @@ impl Sharing {
         }
     }
 
-    pub fn message(self) -> &'static str {
+    pub(crate) fn message(self) -> &'static str {
         match self {
             Self::Always => "the node always runs pods",
             Self::OwnerAway => "the node runs pods while its owner is away",

@@ -18,7 +18,7 @@ use std::time::Duration;
 pub(crate) const BEAT: Duration = Duration::from_millis(500);
 
 /// A voter that has said nothing for this long is given up: several beats, since desktops are busy with their owners.
-pub const SILENCE: Duration = Duration::from_secs(2);
+pub(crate) const SILENCE: Duration = Duration::from_secs(2);
 
 /// The same for a voter that is known to be alive. A new stream would only add to its load.
 pub const SLOW_SILENCE: Duration = Duration::from_secs(20);

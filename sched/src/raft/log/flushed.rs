@@ -17,7 +17,7 @@ const APPENDS: usize = 2;
 /// What was appended will not be on the disk: nothing is written any more until the log is opened again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("what was appended did not reach the disk: {0}")]
-pub struct Unwritten(String);
+pub(crate) struct Unwritten(String);
 
 #[derive(Debug, Default)]
 pub(in super::super) struct Flushed {

@@ -46,13 +46,13 @@ const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(30);
 #[derive(Debug, thiserror::Error)]
 #[error("{} cannot be used", path.display())]
 pub struct LogError {
-    pub path: PathBuf,
+    pub(crate) path: PathBuf,
     #[source]
-    pub source: LogFault,
+    pub(crate) source: LogFault,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum LogFault {
+pub(crate) enum LogFault {
     #[error("the disk refuses it")]
     Io(#[source] io::Error),
     #[error("it is open already")]

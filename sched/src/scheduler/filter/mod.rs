@@ -29,7 +29,7 @@ use crate::controller::node;
 /// Why a node cannot run a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Rejection {
-    pub reasons: Vec<String>,
+    pub(crate) reasons: Vec<String>,
     /// Whether it could if other pods went away.
     pub(crate) resolvable: bool,
 }

@@ -10,9 +10,9 @@ const RESULTS: [&str; 8] =
 /// Tasks are named by their position in the DAG.
 #[derive(Default)]
 pub struct Graph {
-    pub needs: Vec<BTreeSet<usize>>,
+    pub(crate) needs: Vec<BTreeSet<usize>>,
     /// Every task comes after the tasks that it needs.
-    pub order: Vec<usize>,
+    pub(crate) order: Vec<usize>,
 }
 
 impl Graph {
@@ -34,7 +34,7 @@ impl Graph {
     }
 
     /// For every task, whether it is one of `tasks` or an ancestor of one.
-    pub fn closure(&self, tasks: impl IntoIterator<Item = usize>) -> Vec<bool> {
+    pub(crate) fn closure(&self, tasks: impl IntoIterator<Item = usize>) -> Vec<bool> {
         let (mut found, mut next) = (vec![false; self.needs.len()], Vec::from_iter(tasks));
         while let Some(task) = next.pop() {
             if !std::mem::replace(&mut found[task], true) {
@@ -44,7 +44,7 @@ impl Graph {
         found
     }
 
-    pub fn leaves(&self) -> Vec<usize> {
+    pub(crate) fn leaves(&self) -> Vec<usize> {
         let needed: BTreeSet<_> = self.needs.iter().flatten().collect();
         (0..self.needs.len()).filter(|task| !needed.contains(task)).collect()
     }

@@ -14,9 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TemplateId {
     /// Empty for the workflow's own templates, otherwise `namespaced/NAME` or `cluster/NAME`.
-    pub scope: String,
+    pub(crate) scope: String,
     /// `PARENT/TASK` for an inline template.
-    pub name: String,
+    pub(crate) name: String,
 }
 
 impl TemplateId {
@@ -53,7 +53,7 @@ pub struct Source {
 
 impl Source {
     /// Collects what a spec refers to. Validation reports what is missing.
-    pub fn gather(store: &Store, namespace: &str, spec: &Value) -> Result<Self, Invalid> {
+    pub(crate) fn gather(store: &Store, namespace: &str, spec: &Value) -> Result<Self, Invalid> {
         let find = |name: &str, is_cluster| {
             let key = if is_cluster {
                 Key::new(CLUSTER_TEMPLATES, "", name)
@@ -127,7 +127,7 @@ pub(crate) fn overlay(base: Value, top: &Value) -> Value {
 #[derive(Deserialize)]
 #[serde(try_from = "Source")]
 pub struct Program {
-    pub spec: Spec,
+    pub(crate) spec: Spec,
     pub source: Source,
     pub templates: BTreeMap<TemplateId, Template>,
 }

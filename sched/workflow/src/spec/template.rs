@@ -369,7 +369,7 @@ impl Parameter {
 }
 
 impl Artifact {
-    pub fn has_source(&self) -> bool {
+    pub(crate) fn has_source(&self) -> bool {
         let is_reference = self.from.is_some() || self.from_expression.is_some();
         is_reference
             || self.raw.is_some()

@@ -16,14 +16,14 @@ const CONFIG_MAPS: Resource = Resource::fixed("configmaps");
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     pub rule: &'static str,
-    pub what: String,
-    pub at: Duration,
+    pub(crate) what: String,
+    pub(crate) at: Duration,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    pub virtual_ms: u64,
-    pub faults: BTreeMap<&'static str, u64>,
+    pub(crate) virtual_ms: u64,
+    pub(crate) faults: BTreeMap<&'static str, u64>,
     pub acknowledged: u64,
     pub(crate) refused: u64,
     pub unknown: u64,
@@ -34,7 +34,7 @@ pub struct Stats {
     pub(crate) parts_dropped: u64,
     pub whole_states: u64,
     pub(crate) listed_again: u64,
-    pub healed_ms: u64,
+    pub(crate) healed_ms: u64,
 }
 
 /// What a client was told in the end.

@@ -98,7 +98,7 @@ impl Plan {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     pub rule: &'static str,
-    pub what: String,
+    pub(crate) what: String,
     pub(crate) at_us: Micros,
 }
 

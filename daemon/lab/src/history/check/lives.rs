@@ -14,7 +14,7 @@ const WAKES_S: f64 = 3.0;
 
 /// An interval in which a container ran without a gap.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Stretch {
+pub(crate) struct Stretch {
     pub(crate) from_s: f64,
     pub(crate) to_s: f64,
     /// Whether it follows a gap.

@@ -35,15 +35,15 @@ use operations::{Operation, Operations};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     /// The effect on a user.
-    pub what: String,
+    pub(crate) what: String,
     /// The operations that show it.
-    pub operations: Vec<usize>,
+    pub(crate) operations: Vec<usize>,
 }
 
 impl Violation {
     /// A violation that these operations show.
     #[must_use]
-    pub fn new(what: String, operations: impl IntoIterator<Item = usize>) -> Self {
+    pub(crate) fn new(what: String, operations: impl IntoIterator<Item = usize>) -> Self {
         let mut operations: Vec<_> = operations.into_iter().collect();
         operations.sort_unstable();
         operations.dedup();

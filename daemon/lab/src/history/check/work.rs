@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The records of the workloads that ran beside a history.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Evidence {
+pub(crate) struct Evidence {
     /// For each pod that must not run twice, the bindings under which its containers started: `EPOCH.TERM` of the leader that
     /// chose the node.
     pub starts: BTreeMap<String, Vec<String>>,
@@ -30,7 +30,7 @@ pub struct Evidence {
 
 /// All violations in the evidence.
 #[must_use]
-pub fn check(evidence: &Evidence) -> Vec<Violation> {
+pub(crate) fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut wrong = Vec::new();
     for (pod, bindings) in &evidence.starts {
         // If all voters that knew a binding are lost at once, the next epoch binds the pod again. Only at-most-once pods are safe
@@ -78,7 +78,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 
 /// `0-2,5` as the indexes it stands for, as often as it names them.
 #[must_use]
-pub fn expand(ranges: &str) -> Vec<usize> {
+pub(crate) fn expand(ranges: &str) -> Vec<usize> {
     let bounds = ranges.split(',').filter(|range| !range.is_empty()).filter_map(|range| {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
         Some((first.parse::<usize>().ok()?, last.parse::<usize>().ok()?))

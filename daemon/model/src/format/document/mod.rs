@@ -8,7 +8,8 @@ mod words;
 mod yaml;
 
 pub use text::{Text, decode};
-pub use words::{Step, Wanted, Words};
+pub(crate) use words::Wanted;
+pub use words::{Step, Words};
 
 use serde_json::Value;
 use std::fmt;
@@ -30,7 +31,7 @@ pub struct Duplicate {
     /// As in `spec.containers[0].name`.
     pub path: String,
     /// Unknown in JSON.
-    pub line: Option<usize>,
+    pub(crate) line: Option<usize>,
 }
 
 impl Document {
@@ -51,7 +52,7 @@ impl Document {
 #[error("document {document} is not valid {format}: {why}")]
 pub struct Error {
     /// Counted from 1.
-    pub document: usize,
+    pub(crate) document: usize,
     pub format: &'static str,
     pub why: String,
 }
@@ -91,7 +92,7 @@ pub(crate) fn read_one_with_words(bytes: &[u8]) -> Result<(Document, Words), Str
 }
 
 /// Exactly one JSON value, in UTF-8.
-pub fn read_json(bytes: &[u8]) -> Result<Document, String> {
+pub(crate) fn read_json(bytes: &[u8]) -> Result<Document, String> {
     json::read_one(bytes).map_err(json::explain)
 }
 

@@ -16,7 +16,7 @@ pub enum Step<'a> {
 
 /// What a field holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub(crate) enum Wanted {
     Text,
     Boolean,
     /// The type is unknown or allows both. The word stays a boolean, as in kubectl.
@@ -40,7 +40,7 @@ impl Words {
     }
 
     /// Turns the words in `value` into text where that is wanted. Returns a warning for each that may be either.
-    pub fn settle(&self, value: &mut Value, wanted: &dyn Fn(&[Step]) -> Wanted) -> Vec<String> {
+    pub(crate) fn settle(&self, value: &mut Value, wanted: &dyn Fn(&[Step]) -> Wanted) -> Vec<String> {
         let mut warnings = Vec::new();
         visit(value, &self.0, &mut Vec::new(), &mut |path, value, word| match wanted(path) {
             Wanted::Text => *value = word.into(),

@@ -15,7 +15,8 @@ mod update;
 pub(super) use affinity::node_selector;
 pub(super) use ports::port_number;
 pub(super) use resources::resource_name;
-pub use update::{ephemeral_update, update};
+pub use update::ephemeral_update;
+pub(crate) use update::update;
 
 use super::{Problems, metadata, names, volume};
 use crate::value::{flag, int, is_set, items, text};

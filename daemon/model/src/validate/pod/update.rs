@@ -10,7 +10,7 @@ const NODE_TERMS: &str =
 
 /// A pod runs what it was made with: only images, deadlines and added tolerations may change, and where it
 /// may go as long as nobody may place it.
-pub fn update(new: &Value, old: &Value, problems: &mut Problems) {
+pub(crate) fn update(new: &Value, old: &Value, problems: &mut Problems) {
     for list in ["containers", "initContainers"] {
         let count = |pod: &Value| items(pod, &format!("/spec/{list}")).len();
         if count(new) != count(old) {

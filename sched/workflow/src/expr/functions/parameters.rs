@@ -16,7 +16,7 @@ pub(super) struct Parameter {
 pub(super) struct Kind {
     name: &'static str,
     /// Gives a value back if it cannot be an argument of this kind.
-    pub refuses: fn(Value) -> Option<Value>,
+    pub(crate) refuses: fn(Value) -> Option<Value>,
     /// The `#` names of a predicate.
     pub(crate) locals: &'static [&'static str],
 }
