@@ -14,6 +14,7 @@ use std::sync::OnceLock;
 pub struct Formats {
     pub(crate) oldest: u8,
     pub(crate) newest: u8,
+    /// The version that the program writes.
     pub written: u8,
 }
 
@@ -35,6 +36,7 @@ impl Formats {
         let _ = REHEARSED.set(self);
     }
 
+    /// Whether the program can read this version.
     #[must_use]
     pub fn reads(self, version: u8) -> bool {
         RangeInclusive::new(self.oldest, self.newest).contains(&version)

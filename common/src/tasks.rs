@@ -17,6 +17,7 @@ tokio::task_local! {
 
 /// Why a daemon cannot continue.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum Failure {
     #[error("the task {task:?} panicked: {panic}")]
     Panicked { task: &'static str, panic: Panic },
@@ -29,10 +30,12 @@ pub enum Failure {
 pub struct Supervisor(watch::Sender<Option<Failure>>);
 
 impl Supervisor {
+    /// Runs `work` with this supervisor as the current one, so that the supervised tasks that it starts report here.
     pub async fn scope<T>(&self, work: impl Future<Output = T>) -> T {
         CURRENT.scope(Some(self.clone()), work).await
     }
 
+    /// Waits until a task has failed. Returns at once if one already has.
     pub async fn failure(&self) -> Failure {
         let mut failures = self.0.subscribe();
         loop {

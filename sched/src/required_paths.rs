@@ -16,6 +16,7 @@ pub const REQUIRE: &str = "gaggle.dev/require-host-paths";
 const FINDINGS: &str = "gaggle.dev/host-paths";
 /// The scheduler's reasons for passing over a node. The path follows.
 pub const ABSENT: &str = "node(s) didn't have the directory";
+/// As [`ABSENT`], for a node that has not reported on the path yet.
 pub const UNCHECKED: &str = "node(s) had not yet looked for the directory";
 
 /// Whether a node has each directory.
@@ -52,6 +53,7 @@ pub fn publish(store: &Store, node: &str, findings: &Findings) -> Option<Write> 
 pub struct Wanted(BTreeMap<Key, Vec<String>>);
 
 impl Wanted {
+    /// The directories of all such pods. A path is repeated if several require it.
     pub fn paths(&self) -> impl Iterator<Item = &String> {
         self.0.values().flatten()
     }

@@ -24,6 +24,7 @@ pub struct NodeKey(Keypair);
 
 /// Why there is no node key.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum IdentityError {
     #[error("cannot read the node key {}", path.display())]
     Read { path: PathBuf, source: io::Error },

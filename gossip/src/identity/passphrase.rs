@@ -38,6 +38,7 @@ pub enum Strength {
 
 /// Why a passphrase was not accepted. Never holds the passphrase.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum PassphraseError {
     #[error("the passphrase is empty: give one, or omit it on the first node to generate one")]
     Empty,

@@ -18,6 +18,7 @@ const COMMAND: [&str; 4] = ["sudo", "gaggle", "up", "service"];
 
 /// Why a text looks like a generated passphrase with a mistake. Never holds a word of it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum Typo {
     /// Positions count from 1.
     #[error("word {0} of the passphrase is not one that gaggle generates: check its spelling")]

@@ -40,7 +40,9 @@ const ENDED_OTHERS: &str = "!ended/others";
 /// The most objects of one name that are listed, of some twenty bytes each.
 pub(crate) const MAX_ENDED: usize = 256;
 
+/// Why a document could not be changed or loaded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum DocumentError {
     #[error(transparent)]
     Tree(#[from] TreeError),
@@ -89,7 +91,9 @@ pub(crate) struct Prepared {
 pub struct Conflict {
     /// As in `spec.template.spec.containers[web].image`.
     pub field: String,
+    /// The value that won, and that the document shows.
     pub kept: Value,
+    /// The other concurrent values.
     pub lost: Vec<Value>,
 }
 

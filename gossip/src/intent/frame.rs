@@ -28,7 +28,9 @@ pub(super) enum Body<'a> {
     Retirement { at_ms: u64 },
 }
 
+/// Why the encoding of a change cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum FrameError {
     #[error("it is of {0} bytes, more than {MAX_FRAME_BYTES}")]
     TooLong(usize),

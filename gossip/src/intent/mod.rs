@@ -71,7 +71,9 @@ const WAITING_REQUESTS: usize = 256;
 /// A prepared change: its encoding, and the document's heads once it is applied on the preparing node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
+    /// The encoded change, as [`Intent::apply_many`] takes it.
     pub bytes: Vec<u8>,
+    /// The document's heads after it, on the preparing node.
     pub heads: Heads,
     /// The document's heads before it; `None` where there is nothing (any more) that it could contradict.
     pub base: Option<Heads>,
@@ -80,6 +82,7 @@ pub struct Change {
 /// The heads from which an object was last committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Noted {
+    /// The heads that the last committed write recorded.
     pub heads: Heads,
     /// There is no such object now.
     pub gone: bool,
@@ -88,6 +91,7 @@ pub struct Noted {
 /// A document that contains the requested heads, and perhaps more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Beyond {
+    /// The document's current heads.
     pub heads: Heads,
     /// The requested heads are of an earlier incarnation: the object has since been deleted and recreated.
     pub anew: bool,
@@ -110,7 +114,9 @@ impl IntentError {
     }
 }
 
+/// Why an operation on the documents failed.
 #[derive(Clone, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum IntentError {
     /// The file cannot be used: where and what to do is in the source's message.
     #[error("the documents on disk cannot be used")]

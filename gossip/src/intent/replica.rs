@@ -15,7 +15,9 @@ use std::sync::Arc;
 /// What a node holds for one key.
 pub type Held = Arc<State>;
 
+/// Why a change was not applied.
 #[derive(Clone, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum ApplyError {
     #[error("a change is not in a form that this node reads")]
     Frame(#[from] FrameError),
@@ -23,16 +25,19 @@ pub enum ApplyError {
     Refused(#[from] DocumentError),
 }
 
+/// One simulated node's documents, by key.
 #[derive(Clone, Debug, Default)]
 pub struct Replica {
     documents: BTreeMap<DocKey, Held>,
 }
 
 impl Replica {
+    /// The key's document or tombstone; `None` if the node knows nothing of the key.
     pub fn get(&self, key: &str) -> Option<&Held> {
         self.documents.get(key)
     }
 
+    /// Replaces the key's state without merging; [`apply`] does the merge.
     pub fn set(&mut self, key: DocKey, held: Held) {
         self.documents.insert(key, held);
     }
@@ -79,6 +84,7 @@ pub fn since(held: &Held, theirs: Option<&Held>, budget: usize) -> Option<Vec<u8
     state::since(held, incarnation, &heads, budget).map(|(frame, _)| frame)
 }
 
+/// The document's object; `None` if it is deleted or its first change has not arrived.
 pub fn value(held: &Held, schema: &dyn Schema) -> Option<Value> {
     held.value(schema)
 }
@@ -104,6 +110,7 @@ pub fn changes_beyond(held: &Held, known: &Heads, budget: usize) -> Option<Vec<u
     state::since(held, incarnation, &known, budget).map(|(frame, _)| frame)
 }
 
+/// As [`Intent::conflicts`](super::Intent::conflicts).
 pub fn conflicts(held: &Held, since: &Heads) -> Vec<Conflict> {
     match &**held {
         State::Document(document) => document.conflicts(&mark::unmarked(since).1),
@@ -129,6 +136,7 @@ pub fn is_whole(held: &Held) -> bool {
     }
 }
 
+/// The incarnation of the document or tombstone. It grows when the object is recreated.
 pub fn incarnation(held: &Held) -> u32 {
     held.incarnation()
 }

@@ -61,6 +61,7 @@ pub(crate) enum Standing {
 
 /// Why a change could not be prepared.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum PrepareError {
     #[error("this node does not hold its document yet")]
     Missing,
@@ -233,6 +234,7 @@ pub(super) fn restate(
 
 /// The requested change to an object.
 #[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the variants' comments explain their fields")]
 pub enum Wanted {
     /// Replace it, or delete it.
     Whole(Option<Value>),

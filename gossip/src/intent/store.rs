@@ -19,7 +19,9 @@ const DOCUMENTS: TableDefinition<&str, &[u8]> = TableDefinition::new("documents"
 /// redb's page cache. Documents are small and the live ones are cached unpacked.
 const CACHE_BYTES: usize = 8 * 1024 * 1024;
 
+/// Why the documents' file cannot be used.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum StoreError {
     #[error("cannot open {}: is another gaggle using it, or may this user not write there?", path.display())]
     Open { path: PathBuf, source: Box<redb::Error> },

@@ -64,6 +64,7 @@ pub struct Syncer<P> {
 }
 
 impl<P: Peers> Syncer<P> {
+    /// A loop that compares with peers every `interval`, and the [`Keeper`] whose changes it broadcasts.
     pub fn new(intent: Intent, peers: Arc<P>, interval: Duration) -> (Keeper, Self) {
         let (sender, spread) = mpsc::channel(SPREAD_QUEUE);
         let keeper = Keeper { intent: intent.clone(), spread: sender };

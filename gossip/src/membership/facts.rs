@@ -35,6 +35,7 @@ pub struct NodeFacts {
     pub labels: BTreeMap<String, String>,
     /// Where its services can be reached.
     pub addresses: Vec<IpAddr>,
+    /// The TCP port of its API server.
     pub api_port: u16,
     /// When it started, in milliseconds since 1970 by its own clock.
     pub started_ms: u64,
@@ -50,11 +51,15 @@ pub struct NodeFacts {
     pub engine: String,
     /// Why it is not ready; empty when it is.
     pub problem: String,
+    /// Whether it can run pods.
     pub ready: bool,
     /// It is going, and wants no more work.
     pub leaving: bool,
+    /// The kernel version, as its engine reports it.
     pub kernel: String,
+    /// The operating system's name, as its engine reports it.
     pub os_image: String,
+    /// The CPU architecture in its engine's spelling, which may differ from Kubernetes'.
     pub arch: String,
     /// It runs on its battery. None where it has none, or an older version does not say.
     pub on_battery: Option<bool>,
@@ -65,8 +70,11 @@ pub struct NodeFacts {
 /// What a node is in its group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
+    /// The Raft leader.
     Leader,
+    /// A voter that is not the leader.
     Voter,
+    /// A non-voting replica.
     Follower,
     /// It follows no group, or one that a newer version knows more of.
     #[default]
@@ -78,14 +86,17 @@ pub enum Role {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupFacts {
+    /// The Raft group's ID.
     pub group: String,
     /// Grows when a group is founded anew.
     pub epoch: u64,
+    /// The group's current Raft term, as far as the node knows.
     pub term: u64,
     /// The newest revision that the node has.
     pub revision: u64,
     /// The term in which that revision was ordered; `term` is the group's present one.
     pub revision_term: u64,
+    /// The node's own role in the group.
     pub role: Role,
     /// The peer id of the leader that it follows.
     pub leader: Option<String>,

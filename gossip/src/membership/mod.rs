@@ -82,6 +82,7 @@ impl MembershipConfig {
 /// One node as this one sees it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member {
+    /// The ID derived from its node key.
     pub peer: PeerId,
     /// Grows with each start of the node; only the newest is shown.
     pub generation: u64,
@@ -104,6 +105,7 @@ pub type Members = Arc<Vec<Member>>;
 
 /// Why membership did not start.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum MembershipError {
     #[error("gossip cannot be accepted")]
     Accept(#[from] AcceptError),

@@ -41,7 +41,9 @@ const AT_REST: u32 = 12;
 /// What a run came to. Times are from the event to the moment that a node knows of it.
 #[derive(Clone, Debug)]
 pub struct Report {
+    /// The size of the simulated cluster.
     pub nodes: usize,
+    /// The time between gossip rounds.
     pub interval: Duration,
     /// From the start of all nodes at once until everybody takes everybody for alive and knows their facts.
     pub start: Duration,
@@ -58,6 +60,7 @@ pub struct Report {
 }
 
 impl Report {
+    /// The column titles for a table of displayed reports.
     pub const HEADER: &str = "\
  nodes interval     start fact: median     all crash: med.     all  cut: med.     all KiB/s:    max false deaths";
 }

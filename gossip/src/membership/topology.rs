@@ -43,6 +43,7 @@ impl Topology {
         self.missing.keys().filter(|other| !self.are_linked(peer, **other)).count()
     }
 
+    /// Whether no member reports a missing link.
     #[must_use]
     pub fn is_full_mesh(&self) -> bool {
         self.missing.values().flatten().all(|links| links.is_empty())

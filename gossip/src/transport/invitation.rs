@@ -41,6 +41,7 @@ const PENALTY: Duration = Duration::from_secs(1);
 
 /// Why a node gave no answer. Anyone on the network could claim these.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum RedeemError {
     #[error("the cluster has no such invitation: check its first four digits, or ask whether it was revoked")]
     Unknown,

@@ -58,6 +58,7 @@ pub(super) struct MemoryNode {
 }
 
 impl MemoryHub {
+    /// An in-memory network without nodes.
     #[must_use]
     pub fn new() -> Self {
         Self::default()

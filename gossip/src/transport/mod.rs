@@ -95,7 +95,9 @@ pub enum Direction {
 pub struct Refusal {
     /// The other end.
     pub address: SocketAddr,
+    /// Which side dialled.
     pub direction: Direction,
+    /// When it was refused, by this node's clock.
     pub at: SystemTime,
     /// A sentence for the user; also what `Display` shows.
     pub(crate) why: String,
@@ -125,6 +127,7 @@ impl fmt::Display for Refusal {
 
 /// Why a transport did not start.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum TransportError {
     #[error("no address to listen on was given")]
     NowhereToListen,
@@ -141,6 +144,7 @@ pub enum TransportError {
 
 /// Why no stream was opened.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum OpenError {
     #[error("{peer} is not connected and no address of it is known")]
     Unknown { peer: PeerId },
@@ -160,6 +164,7 @@ pub enum OpenError {
 
 /// Why a protocol cannot be accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum AcceptError {
     #[error("{protocol} is accepted already")]
     Taken { protocol: &'static str },
@@ -171,6 +176,7 @@ pub enum AcceptError {
 
 /// Why an address was not taken up.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum DialError {
     #[error("cannot dial")]
     Address(#[from] AddressError),

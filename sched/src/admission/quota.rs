@@ -33,6 +33,7 @@ struct Account {
 }
 
 impl<'a> Ledger<'a> {
+    /// A ledger with no charges yet against the quotas in `store`.
     pub fn new(store: &'a Store) -> Self {
         Self { store, accounts: BTreeMap::new(), opened: BTreeSet::new() }
     }

@@ -15,12 +15,14 @@ use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+/// The resource of Services.
 pub const SERVICES: Resource = Resource::fixed("services");
 /// The address of a Service that wants none.
 pub const HEADLESS: &str = "None";
 
 /// Why a Service cannot have a number.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum Refusal {
     /// It is one that the Service asks for.
     #[error("{field}: Invalid value: {value}: {why}")]

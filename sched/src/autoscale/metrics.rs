@@ -23,7 +23,9 @@ const NANOS: f64 = 1e9;
 
 /// A pod that the target's selector matches.
 pub struct TargetPod {
+    /// The pod's object, with its requests and readiness.
     pub pod: Arc<Pod>,
+    /// Its current usage; `None` if there is no measurement.
     pub sample: Option<Sample>,
 }
 

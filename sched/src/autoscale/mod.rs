@@ -28,12 +28,15 @@ pub type Why = (&'static str, String);
 pub struct Target {
     /// `spec.replicas` of its scale.
     pub replicas: i32,
+    /// The pods that its selector matches, or why they cannot be determined.
     pub pods: Result<Vec<TargetPod>, Why>,
 }
 
 /// One evaluation of an autoscaler.
 pub struct Evaluation<'a> {
+    /// The autoscaler's new status.
     pub status: HorizontalPodAutoscalerStatus,
+    /// Warning Events to emit on the autoscaler.
     pub warnings: Vec<Why>,
     /// Why the target needs `status.desired_replicas`, if it has another number.
     pub rescale: Option<String>,
@@ -43,6 +46,7 @@ pub struct Evaluation<'a> {
 }
 
 impl<'a> Evaluation<'a> {
+    /// Evaluates the autoscaler and updates `history`. `now` is wall-clock time, and `clock` is monotonic.
     pub fn new(
         autoscaler: &HorizontalPodAutoscaler,
         target: Result<Target, Why>,

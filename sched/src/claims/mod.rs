@@ -17,7 +17,9 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use std::sync::Arc;
 
+/// The resource of PersistentVolumeClaims.
 pub const CLAIMS: Resource = Resource::fixed("persistentvolumeclaims");
+/// The resource of PersistentVolumes.
 pub const VOLUMES: Resource = Resource::fixed("persistentvolumes");
 pub(crate) const CLASSES: Resource = Resource::fixed("storageclasses.storage.k8s.io");
 
@@ -44,6 +46,7 @@ pub(crate) const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-cl
 /// The deprecated spelling of `storageClassName`. It takes precedence, as in Kubernetes.
 const BETA_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 
+/// The entries of the pod's `spec.volumes`.
 pub fn pod_volumes(pod: &Pod) -> impl Iterator<Item = &Volume> {
     pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten())
 }
@@ -58,6 +61,7 @@ pub fn claim_key(pod: &Pod, volume: &Volume) -> Option<Key> {
     Some(Key::new(CLAIMS, pod.metadata.namespace.clone()?, name))
 }
 
+/// The keys of the claims that the pod's volumes use, whether they exist or not.
 pub fn claim_keys(pod: &Pod) -> impl Iterator<Item = Key> {
     pod_volumes(pod).filter_map(|volume| claim_key(pod, volume))
 }

@@ -28,14 +28,19 @@ pub(super) const EPHEMERAL: &str = "gaggle.dev/ephemeral";
 pub struct Kept {
     /// The UID of the deleted claim. The statement is void once the volume has had another.
     claim: String,
+    /// When the node inspected the directory. [`KEPT_FOR`] counts from here.
     pub since: Time,
+    /// What the directory held then.
     #[serde(flatten)]
     pub contents: Contents,
 }
 
+/// The size of a volume's directory.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Contents {
+    /// The space that its files take.
     pub bytes: u64,
+    /// The number of files.
     pub files: u64,
 }
 
@@ -43,7 +48,9 @@ pub struct Contents {
 pub struct Released {
     volume: Volume,
     pub(crate) node: String,
+    /// The CSI `volumeHandle`, which names its directory on the node.
     pub handle: String,
+    /// `None` until the node has inspected the directory.
     pub kept: Option<Kept>,
 }
 
@@ -86,10 +93,12 @@ impl Released {
             && store.get(&Key::of::<Node>("", &self.node)).is_some()
     }
 
+    /// The key of the PersistentVolume.
     pub fn key(&self) -> &Key {
         &self.volume.key
     }
 
+    /// The PersistentVolume as it is stored.
     pub fn volume(&self) -> Arc<PersistentVolume> {
         self.volume.shared()
     }
@@ -104,6 +113,7 @@ impl Released {
         claim_ref(self.volume.spec.as_ref()?)
     }
 
+    /// The write that annotates the volume as kept from `now` on.
     pub fn keep(&self, contents: Contents, now: &Time) -> Write {
         let kept = Kept { claim: claim_uid(&self.volume.object).into(), since: now.clone(), contents };
         let text = json!(to_json(&kept).to_string());
@@ -116,6 +126,7 @@ impl Released {
         deletion::delete_with(key, object, VOLUME_PROTECTION, deletion::Grace::AsSpecified, now)
     }
 
+    /// The write that completes the deletion once the directory is gone; `None` if there is nothing to write.
     pub fn finish(&self, now: &Time) -> Option<Write> {
         delete_volume(&self.volume.key, &self.volume.object, now)
     }

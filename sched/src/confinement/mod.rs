@@ -18,12 +18,15 @@ pub const CONFINED_LABEL: &str = "gaggle.dev/confined";
 /// Whether a node protects its machine from the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Confinement {
+    /// The node runs any pod that is bound to it.
     #[default]
     Unconfined,
+    /// The node refuses pods with a [`Violation`].
     Confined,
 }
 
 impl Confinement {
+    /// Whether the node refuses pods with a [`Violation`].
     pub fn is_confined(self) -> bool {
         self == Self::Confined
     }
@@ -35,6 +38,7 @@ pub(crate) fn has_confined_label(labels: &BTreeMap<String, String>) -> bool {
 
 /// Why a confined node refuses a pod.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum Violation {
     #[error("the pod violates PodSecurity baseline: {0}")]
     Baseline(String),

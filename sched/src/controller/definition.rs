@@ -28,6 +28,7 @@ pub fn definition_of(resource: &Resource) -> Key {
     Key::new(DEFINITIONS, "", resource.as_str())
 }
 
+/// Accepts the names of CRDs, and deletes the objects of a CRD that is being deleted.
 pub struct DefinitionController;
 
 impl Controller for DefinitionController {

@@ -135,6 +135,7 @@ pub fn without_finalizer(key: &Key, object: &Object, finalizer: &str) -> Option<
     Some(edit_object(key, object, |value| set_list(value, &["metadata", "finalizers"], &rest)))
 }
 
+/// Whether `metadata.finalizers` lists this finalizer.
 pub fn has_finalizer(object: &Object, finalizer: &str) -> bool {
     finalizers(object).any(|name| name == finalizer)
 }

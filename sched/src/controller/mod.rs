@@ -121,10 +121,13 @@ impl Plan {
 /// An event about an object, before it is counted and stored as a Kubernetes Event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
+    /// The Event's `involvedObject`.
     pub about: Key,
+    /// The Event's `type`.
     pub kind: NoteKind,
     /// One CamelCase word, as Kubernetes' own controllers use it: `SuccessfulCreate`.
     pub reason: String,
+    /// The text that users read.
     pub message: String,
     /// Which controller says so: `deployment-controller`.
     pub source: &'static str,
@@ -134,23 +137,28 @@ impl Note {
     /// The reason of [`Note::panicked`].
     pub const INTERNAL_ERROR: &str = "InternalError";
 
+    /// A warning that `source` panicked while it handled the object.
     pub fn panicked(about: &Key, source: &'static str, panic: &Panic) -> Self {
         let message = format!("{source} panicked, which is a bug in gaggle: {panic}");
         Self::warning(about, source, Self::INTERNAL_ERROR, message)
     }
 
+    /// An Event of type `Normal`.
     pub fn normal(about: &Key, source: &'static str, reason: &str, message: impl Into<String>) -> Self {
         let (about, kind) = (about.clone(), NoteKind::Normal);
         Self { about, kind, reason: reason.to_owned(), message: message.into(), source }
     }
 
+    /// An Event of type `Warning`.
     pub fn warning(about: &Key, source: &'static str, reason: &str, message: impl Into<String>) -> Self {
         let (about, kind) = (about.clone(), NoteKind::Warning);
         Self { about, kind, reason: reason.to_owned(), message: message.into(), source }
     }
 }
 
+/// The `type` of an Event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "Kubernetes' Event types, name for name")]
 pub enum NoteKind {
     Normal,
     Warning,
@@ -167,6 +175,7 @@ pub trait Controller: Send + Sync {
     /// Every key to reconcile when a leader begins.
     fn all(&self, store: &Store) -> Vec<Key>;
 
+    /// The plan that brings `key` toward its desired state. Its object may no longer exist.
     fn reconcile(&self, store: &Store, key: &Key, now: &Time) -> Plan;
 
     /// How long changes wait after `plan` before they have its key reconciled again. For a key that is costly to reconcile

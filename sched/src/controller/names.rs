@@ -25,9 +25,13 @@ pub(crate) const POD_TEMPLATE_HASH: &str = "pod-template-hash";
 /// the store's own time). A uid is never given twice, because the revision has moved on.
 #[derive(Clone, Copy, Debug)]
 pub struct Origin<'a> {
+    /// The owner's UID, or a fixed name for an object without an owner.
     pub owner_uid: &'a str,
+    /// Distinguishes the kinds of objects that one owner creates.
     pub purpose: &'a str,
+    /// Distinguishes objects that are created together.
     pub ordinal: u64,
+    /// The store's revision when the object is planned.
     pub revision: Revision,
 }
 

@@ -21,6 +21,7 @@ const NAME_LABEL: &str = "kubernetes.io/metadata.name";
 /// Objects deleted per plan.
 const BURST: usize = 500;
 
+/// Creates the built-in namespaces, and deletes the contents of terminating ones.
 pub struct NamespaceController;
 
 /// The namespaces that are always there are one thing to reconcile: they may not exist yet.

@@ -3,6 +3,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use std::collections::BTreeMap;
 
+/// An object's `metadata.labels`.
 pub type Labels = BTreeMap<String, String>;
 
 /// Whether the labels fulfil the selector. An empty selector is fulfilled by everything.

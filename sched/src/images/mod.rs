@@ -68,13 +68,16 @@ pub struct Build {
 }
 
 impl Build {
+    /// Whether this is a different image than `other`, and either newer or for another architecture.
     pub fn supersedes(&self, other: &Self) -> bool {
         self.id != other.id && (self.version > other.version || self.architecture != other.architecture)
     }
 }
 
+/// A build as it is published in the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Published {
+    /// The image that the tag names.
     pub build: Build,
     /// A node that has the build.
     pub node: String,

@@ -11,17 +11,22 @@ use std::collections::BTreeMap;
 /// A node's role in its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
+    /// The Raft leader.
     Leader,
+    /// A voter that is not the leader.
     Voter,
+    /// A non-voting replica.
     Follower,
 }
 
 /// What another node says about the group it is in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
+    /// The group's ID and epoch.
     pub lineage: Lineage,
     /// Members of the group, as its leader counts them.
     pub members: usize,
+    /// The node's own role in the group.
     pub part: Part,
     /// Whether the node sees quorum.
     pub quorum: bool,
@@ -32,18 +37,24 @@ pub struct Claim {
 /// Another node, as this one sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
+    /// Its peer ID.
     pub peer: String,
+    /// Whether gossip reports it alive.
     pub alive: bool,
+    /// Whether this node can reach it.
     pub connected: bool,
+    /// `None` if it reports no group.
     pub group: Option<Claim>,
 }
 
 /// The group that this node is in, or remembers from before it was restarted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mine {
+    /// The group's ID and epoch.
     pub lineage: Lineage,
     /// This node's count. The leader's count takes precedence if it is known.
     pub members: usize,
+    /// Whether a majority of its members is present, as this node sees it.
     pub muster: Muster,
     /// For how long it has not been [`Muster::Together`]; 0 if it is.
     pub apart_for_ms: u64,
@@ -62,10 +73,13 @@ pub struct Mine {
 /// The group to merge into, and how long it has been the same: the caller's record of [`rival`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contest {
+    /// The ID and epoch of the group to merge into.
     pub lineage: Lineage,
+    /// How long [`rival`] has returned it without interruption.
     pub for_ms: u64,
 }
 
+/// The waiting times for bootstrapping and merging groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssemblyRules {
     /// How long membership must be stable before a bootstrap, so that nodes that start together see each other.
@@ -89,17 +103,25 @@ impl Default for AssemblyRules {
 /// The input of [`decide`].
 #[derive(Clone, Debug)]
 pub struct Situation<'a> {
+    /// This node's peer ID.
     pub me: &'a str,
     /// How long the set of live members has been the same.
     pub quiet_for_ms: u64,
+    /// The time since this node started.
     pub up_for_ms: u64,
+    /// This node's group; `None` if it has none.
     pub mine: Option<&'a Mine>,
+    /// The other nodes that gossip knows, alive or not.
     pub others: &'a [Seen],
+    /// `None` while [`rival`] returns no group.
     pub contest: Option<&'a Contest>,
+    /// The waiting times to apply.
     pub rules: &'a AssemblyRules,
 }
 
+/// What a node does next about its group. Each `why` is a reason for people to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variants' comments explain their fields")]
 pub enum Decision {
     /// In no group yet, and nothing to do but listen.
     Wait { why: String },
@@ -113,6 +135,7 @@ pub enum Decision {
     Stay,
 }
 
+/// Whether to wait, bootstrap or follow if the node has no group; otherwise whether to stay or merge.
 pub fn decide(situation: &Situation) -> Decision {
     match situation.mine {
         None => assemble(situation),

@@ -19,6 +19,7 @@ impl Attempts {
         self.reached
     }
 
+    /// Whether the back-off has elapsed, so that the node may try again.
     pub fn is_due(&self, now_ms: u64) -> bool {
         now_ms >= self.due_ms
     }

@@ -22,21 +22,25 @@ pub(crate) const AFTER_START_MS: u64 = 10_000;
 /// an earlier one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
+    /// The epoch of the history. It is compared first.
     pub epoch: u64,
     /// The Raft term of the last entry, even a no-op such as a new leader's first, which commits the entries of earlier terms.
     /// Without it, an earlier leader's leftover tail would outrank later commits.
     pub term: u64,
+    /// The revision after the last entry. It is compared last.
     pub revision: Revision,
 }
 
 /// Another node of the group that can be reached now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Survivor {
+    /// Its peer ID.
     pub peer: String,
     /// As last reported; the node may have advanced since.
     pub position: Position,
 }
 
+/// The waiting times before a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundingRules {
     /// How long there must be no active leader: longer than any lease or election.
@@ -68,17 +72,23 @@ impl FoundingRules {
 /// The input of [`next`].
 #[derive(Clone, Debug)]
 pub struct Situation<'a> {
+    /// This node's peer ID.
     pub me: &'a str,
+    /// How much of the history this node holds.
     pub position: Position,
+    /// The member list by which this node counts a majority.
     pub roster: &'a Roster,
     /// Of the same group, alive and connected. Not this node.
     pub survivors: &'a [Survivor],
     /// Time since this node last heard an active leader or gave a promise.
     pub unled_ms: u64,
+    /// The waiting times to apply.
     pub rules: &'a FoundingRules,
 }
 
+/// What a node does next about recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variants' comments explain their fields")]
 pub enum Step {
     /// There is a leader, or there was one a moment ago.
     Stay,
@@ -90,6 +100,7 @@ pub enum Step {
     Ask { why: String },
 }
 
+/// Whether this node should start a recovery now, and if not, why.
 pub fn next(situation: &Situation) -> Step {
     let Situation { me, roster, survivors, rules, .. } = situation;
     // Before a group's first member list, any node that has heard of the group would be a majority by itself.
@@ -144,7 +155,9 @@ fn turn_ms(situation: &Situation, better: &[&String]) -> u64 {
 /// A candidate's request for a promise of this epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ask {
+    /// The group, and the new epoch that the candidate wants to start.
     pub lineage: Lineage,
+    /// How much of the history the candidate holds.
     pub position: Position,
     /// The revision of the member list by which the candidate counts its majority.
     pub roster: Revision,
@@ -158,6 +171,7 @@ pub fn may_ask(from: &str, ask: &Ask, roster: &Roster, revision: Revision) -> bo
 
 /// Why a node refuses to promise.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum NoPromise {
     #[error("this node follows another group")]
     OtherGroup,

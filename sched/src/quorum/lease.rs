@@ -44,11 +44,11 @@ struct Lease {
 
 /// Whether a leader has quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the variants' comments explain their fields")]
 pub enum Standing {
     /// It holds a majority of leases until then, even if none is renewed.
-    Acts {
-        until_ms: u64,
-    },
+    Acts { until_ms: u64 },
+    /// It holds too few leases. The count is of the members whose lease is valid.
     Waits(Count),
 }
 
@@ -185,12 +185,14 @@ impl PromiseRecord {
 /// A promise to support this candidate's epoch, and no older one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
+    /// The epoch that the candidate wants to start.
     pub epoch: u64,
     pub(crate) to: String,
 }
 
 /// Why a node gives a leader no lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum NoLease {
     #[error("this node follows no group yet")]
     NoGroup,
@@ -226,6 +228,7 @@ impl Grants {
         Self { record, held_until_ms: now_ms + HOLD_MS }
     }
 
+    /// The durable part, which the caller writes to disk whenever it changes.
     pub fn record(&self) -> &PromiseRecord {
         &self.record
     }

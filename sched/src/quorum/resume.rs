@@ -14,12 +14,16 @@ pub(crate) const WAIT_MS: u64 = 15_000;
 /// The head start of each node with a newer replica.
 const TURN_MS: u64 = 5_000;
 
+/// Whether a node should resume the cluster without its missing members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     /// More than half of the member list is present: an election or a new epoch restores quorum.
     NotNeeded,
+    /// Half or fewer of the members and recently seen nodes are present.
     TooFew,
+    /// Enough nodes are present, but the missing members or a node with a newer replica still have time.
     Wait,
+    /// Start a new group from this node's replica.
     Resume,
 }
 

@@ -19,6 +19,7 @@ pub const EVICTED_LIMIT: usize = 1024;
 /// The members by peer ID, alive or not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {
+    /// The peer IDs of the current members.
     pub members: BTreeSet<String>,
     /// The members before the last change, until a majority of them is known to have recorded it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -31,7 +32,9 @@ pub struct Roster {
 /// Present and total members, in the set that lacks most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Count {
+    /// The number of members that are present.
     pub there: usize,
+    /// The number of members in the set.
     pub of: usize,
 }
 

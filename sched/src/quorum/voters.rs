@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 /// A member, alive or dead. Nodes that left gracefully are not candidates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
+    /// Its peer ID.
     pub peer: String,
     /// Gossip reports it alive.
     pub alive: bool,
@@ -29,6 +30,7 @@ impl Candidate {
     }
 }
 
+/// The limit and the waiting times for changes of the voter set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterRules {
     /// The largest voter set. More voters survive more failures, but every write waits for more of them.
@@ -59,21 +61,28 @@ impl Default for VoterRules {
 /// What the leader knows.
 #[derive(Clone, Debug)]
 pub struct Input<'a> {
+    /// The current time, on the leader's clock.
     pub now_ms: u64,
     /// The leader's own peer id.
     pub me: &'a str,
+    /// The peer IDs of the current voters.
     pub voters: &'a BTreeSet<String>,
+    /// The members, including the voters and the leader.
     pub candidates: &'a [Candidate],
     /// When this leader last swapped a voter for steadiness, or began to lead, on the clock of `now_ms`.
     pub swapped_ms: u64,
+    /// The limit and the waiting times to apply.
     pub rules: &'a VoterRules,
 }
 
 /// The set that should vote next, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterChange {
+    /// The peer IDs of the whole new set.
     pub voters: BTreeSet<String>,
+    /// The reason, for people to read.
     pub why: String,
+    /// Whether the change is required or only an improvement.
     pub need: Need,
 }
 

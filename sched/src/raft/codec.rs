@@ -9,7 +9,9 @@ use std::io;
 /// Bytes of SHA-256 kept with a stored record: enough against rot, and nobody hostile writes our disk.
 pub(super) const CHECKSUM_BYTES: usize = 8;
 
+/// Why a value could not be encoded or decoded.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum CodecError {
     /// A reader that meets a version that it does not know refuses it by name instead of guessing.
     #[error(

@@ -66,6 +66,7 @@ impl Default for Retention {
     }
 }
 
+/// The settings of a local Raft instance.
 #[derive(Clone, Debug)]
 pub struct GroupConfig {
     /// The directory of the group's files; made if it is not there.
@@ -74,7 +75,9 @@ pub struct GroupConfig {
     pub storage: Arc<dyn Storage>,
     /// This node's peer id.
     pub me: String,
+    /// The intervals and deadlines of heartbeats, elections and proposals.
     pub timings: Timings,
+    /// When snapshots are taken, and how much of the log stays behind them.
     pub retention: Retention,
     /// Whether this node, as the leader, may order anything now. Asked right before each batch.
     pub gate: Gate,
@@ -88,6 +91,7 @@ type MayOrder = dyn Fn(&Lineage, u64) -> bool + Send + Sync;
 pub struct Gate(Arc<MayOrder>);
 
 impl Gate {
+    /// A gate that calls `may_order` with the leader's lineage and term.
     pub fn new(may_order: impl Fn(&Lineage, u64) -> bool + Send + Sync + 'static) -> Self {
         Self(Arc::new(may_order))
     }

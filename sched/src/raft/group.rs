@@ -34,7 +34,9 @@ use tokio_util::task::TaskTracker;
 pub(super) const LOG_FILE: &str = "raft.log";
 pub(super) const SNAPSHOT_FILE: &str = "raft.snapshot";
 
+/// Why the local Raft instance could not start, or an operation on it failed.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum GroupError {
     #[error("the directory {} cannot be used", path.display())]
     Dir {
@@ -333,10 +335,12 @@ impl Group {
         Box::pin(async { started.await.map_err(GroupError::fatal)? })
     }
 
+    /// The group's ID, which stays the same across epochs.
     pub fn id(&self) -> &GroupId {
         &self.inner.identity.group
     }
 
+    /// The epoch that this instance belongs to. A recovery starts a new instance.
     pub fn epoch(&self) -> u64 {
         self.inner.identity.epoch
     }

@@ -12,10 +12,12 @@ const WORD: &[u8] = b"word";
 /// A word is a few names and numbers.
 const MAX_WORD_BYTES: u64 = 64 << 10;
 
+/// A failure to use the file of the saved replica.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use the saved replica {}; delete it to fetch the state from the voters", path.display())]
 pub struct PersistError {
     pub(crate) path: PathBuf,
+    /// The underlying failure.
     #[source]
     pub source: PersistFault,
 }
@@ -49,6 +51,7 @@ pub fn load_promises(path: &Path) -> Result<Option<PromiseRecord>, PromiseFileEr
     bytes.map(|bytes| unseal(WORD, &bytes).map_err(|e| error(e.into()))).transpose()
 }
 
+/// A failure to read or write the file with this node's promises.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use this node's stored promise ({})", path.display())]
 pub struct PromiseFileError {

@@ -20,12 +20,14 @@ const TRIES: u32 = 3;
 /// Everything that a voter's files say.
 #[derive(Debug)]
 pub struct Salvaged {
+    /// The group and epoch that the files belong to.
     pub lineage: Lineage,
     /// The state after the log's last entry. Its history holds the log's changes with their intent.
     pub store: Store,
 }
 
 impl Salvaged {
+    /// How much of the history the files hold, for comparison with other candidates.
     pub fn position(&self) -> Position {
         Position { epoch: self.lineage.epoch, term: self.store.term(), revision: self.store.revision() }
     }

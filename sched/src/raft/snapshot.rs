@@ -26,6 +26,7 @@ const ROOM: u64 = 4;
 /// Goes into the checksum, so that no other record is taken for a snapshot.
 const KIND: &[u8] = b"raft snapshot";
 
+/// A failure to read or write a Raft snapshot file.
 #[derive(Debug, thiserror::Error)]
 #[error("the snapshot {} cannot be used", path.display())]
 pub struct SnapshotError {

@@ -17,9 +17,13 @@ use tokio::time::Instant;
 /// A group as one of its nodes sees it. `revision` and `applied` may be a heartbeat old.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
+    /// The group's ID, which stays the same across epochs.
     pub group: GroupId,
+    /// Grows with each recovery of the group.
     pub epoch: u64,
+    /// The newest Raft term that this node knows.
     pub term: u64,
+    /// The revision of this node's replica.
     pub revision: Revision,
     /// The leader's peer id. `None` when nobody has led for a while.
     pub leader: Option<String>,
@@ -29,6 +33,7 @@ pub struct Status {
     /// Index of the newest log entry here that says who votes. It may not be committed.
     #[serde(default)]
     pub named_at: u64,
+    /// This node's own role.
     pub role: Role,
     /// A leader: a quorum answered it lately. Anyone else: a leader was heard lately that had one.
     pub quorum: bool,
@@ -41,9 +46,12 @@ pub struct Status {
     pub caught_up: bool,
 }
 
+/// A node's role in its local Raft instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Role {
+    /// Raft's leader, as long as it is still a voter.
     Leader,
+    /// Any other voter: Raft's follower or candidate.
     Voter,
     /// Catching up, or no longer a voter.
     Learner,

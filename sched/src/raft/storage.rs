@@ -11,8 +11,10 @@ use std::path::Path;
 /// What a group asks of its disk. What it says has happened must outlive a power cut, but for [`Pages::write`].
 #[async_trait::async_trait]
 pub trait Storage: Send + Sync + fmt::Debug + 'static {
+    /// Creates a directory and its missing parents. An existing one is no error.
     fn make_dir(&self, path: &Path) -> io::Result<()>;
 
+    /// Whether the path exists; an error if that cannot be determined.
     fn exists(&self, path: &Path) -> io::Result<bool>;
 
     /// Makes an empty file that only the owner may read; there must be none.
@@ -33,6 +35,7 @@ pub trait Storage: Send + Sync + fmt::Debug + 'static {
     /// Puts a file in place of another: afterwards there is the old or the new one, never a half.
     fn write_atomically(&self, path: &Path, bytes: &[u8]) -> io::Result<()>;
 
+    /// Renames a file, replacing any at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// A file that is not there is fine.
@@ -44,8 +47,10 @@ pub trait Storage: Send + Sync + fmt::Debug + 'static {
 
 /// A file, to read and write anywhere in.
 pub trait Pages: Send + Sync + fmt::Debug + 'static {
+    /// The file's size in bytes.
     fn len(&self) -> io::Result<u64>;
 
+    /// Whether the file's size is 0.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
@@ -54,6 +59,7 @@ pub trait Pages: Send + Sync + fmt::Debug + 'static {
     /// Also when there is less.
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()>;
 
+    /// Writes all of `bytes` at `offset`. They are durable only after [`Pages::sync`].
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
     /// What was written before outlives a power cut when this returns.

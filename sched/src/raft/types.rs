@@ -84,6 +84,7 @@ impl GroupId {
         Self(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
+    /// The ID as gossip and lineages spell it.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -29,8 +29,11 @@ const PROPOSALS_IN_FLIGHT: usize = 128;
 /// checked against that once more when it is ordered; see [`crate::raft::Gate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lead {
+    /// The Raft group's ID.
     pub group: String,
+    /// The group's epoch.
     pub epoch: u64,
+    /// The Raft term in which this node leads.
     pub term: u64,
 }
 
@@ -45,7 +48,9 @@ pub struct Inputs {
     pub images: watch::Receiver<Arc<BTreeMap<String, BTreeSet<String>>>>,
     /// The present; injected so that the cores stay without a clock.
     pub now: fn() -> Time,
+    /// The node controller's grace periods.
     pub node_config: NodeConfig,
+    /// Passed to the controllers.
     pub settings: Settings,
 }
 

@@ -42,6 +42,7 @@ pub enum Origin {
 /// What one plan wants.
 #[derive(Debug)]
 pub struct Proposal {
+    /// What produced the plan.
     pub origin: Origin,
     /// Transactions that rest on each other, to be proposed in order until one does not happen.
     pub txns: Vec<Txn>,
@@ -54,10 +55,13 @@ pub struct Proposal {
 /// What is to be proposed, and what to tell of anyhow.
 #[derive(Debug, Default)]
 pub struct Planned {
+    /// The writes of the plans.
     pub proposals: Vec<Proposal>,
+    /// Events to emit whether or not any write succeeds.
     pub notes: Vec<Note>,
 }
 
+/// The runner's state for one term of leadership: the controllers, their work queue and the timers.
 pub struct Turn {
     fencing: Fencing,
     controllers: Vec<Box<dyn Controller>>,
@@ -106,6 +110,7 @@ impl Turn {
         self.placement_stale = true;
     }
 
+    /// Queues the keys that the store's new changes concern. Starts over if the history has expired.
     pub fn take_changes(&mut self, store: &Store, now: Duration) {
         let changes = match store.changes_since(self.seen) {
             Ok(changes) => changes,
@@ -135,6 +140,7 @@ impl Turn {
         self.next_nodes = now;
     }
 
+    /// Whether the periodic reconciliation of Nodes is due.
     pub fn nodes_are_due(&self, now: Duration) -> bool {
         now >= self.next_nodes
     }
@@ -186,6 +192,7 @@ impl Turn {
         self.sort(plans, now)
     }
 
+    /// Whether the scheduler should run: a relevant object has changed, or its timer has expired.
     pub fn placement_is_due(&self, now: Duration) -> bool {
         self.placement_stale || now >= self.next_placement
     }

@@ -69,8 +69,11 @@ const WRITE_LIMIT: usize = 1000;
 /// Who binds: marked on every binding, so that an old leader's cannot win over a newer one's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fencing {
+    /// The ID of the leader's Raft group.
     pub group: String,
+    /// The group's epoch: the first part of [`ATTEMPT`].
     pub epoch: u64,
+    /// The leader's Raft term: the second part of [`ATTEMPT`].
     pub term: u64,
 }
 

@@ -12,6 +12,7 @@ use std::sync::Arc;
 /// The annotation that the leader adds to such a pod, together with [`ATTEMPT`].
 pub(crate) const PREASSIGNED: &str = "gaggle.dev/preassigned";
 
+/// Whether a bound pod got its node without the scheduler.
 pub fn is_preassigned(pod: &Pod) -> bool {
     let has = |name| pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(name));
     has(PREASSIGNED) || !has(ATTEMPT)
@@ -20,7 +21,9 @@ pub fn is_preassigned(pod: &Pod) -> bool {
 /// Why a pod cannot run on its node. The reasons are the kubelet's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Misfit {
+    /// For the pod's `status.reason`.
     pub reason: String,
+    /// For the pod's `status.message`.
     pub message: String,
 }
 

@@ -32,6 +32,7 @@ pub enum Format {
 }
 
 impl Format {
+    /// The notation that a quantity's text uses, judged by its suffix.
     pub fn of(text: &str) -> Self {
         match text.find(['e', 'E']) {
             _ if text.ends_with('i') => Self::Binary,

@@ -30,12 +30,16 @@ const RETRY_AFTER: Duration = Duration::from_secs(1800);
 /// Where a node listens for magic packets: the value of its [`SLEEP_LABEL`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WakeAddress {
+    /// The MAC address that the magic packet names.
     pub mac: [u8; 6],
+    /// The node's address on that network.
     pub address: Ipv4Addr,
+    /// The length of the network's prefix, in bits.
     pub prefix: u32,
 }
 
 impl WakeAddress {
+    /// Parses the Node's label, `MAC_ADDRESS_PREFIX`; `None` if it is absent or malformed.
     pub fn of(node: &Object) -> Option<Self> {
         let [mac, address, prefix] =
             node.label(SLEEP_LABEL)?.split('_').collect::<Vec<_>>().try_into().ok()?;
@@ -43,6 +47,7 @@ impl WakeAddress {
         Some(Self { mac, address: address.parse().ok()?, prefix: prefix.parse().ok()? })
     }
 
+    /// The broadcast address of the node's subnet.
     pub fn broadcast(&self) -> Ipv4Addr {
         (self.address.to_bits() | u32::MAX.checked_shr(self.prefix).unwrap_or(0)).into()
     }
@@ -63,18 +68,22 @@ impl fmt::Display for WakeAddress {
 /// The value of a node's [`ASLEEP`] annotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sleep {
+    /// It may suspend, or has done so.
     Asleep,
+    /// It is needed, and its neighbours send it magic packets.
     Waking,
     /// It did not wake.
     Unresponsive,
 }
 
 impl Sleep {
+    /// The Node's state; `None` if the annotation is absent or has an unknown value.
     pub fn of(node: &Object) -> Option<Self> {
         let text = node.annotation(ASLEEP)?;
         [Self::Asleep, Self::Waking, Self::Unresponsive].into_iter().find(|sleep| sleep.as_str() == text)
     }
 
+    /// The value as the annotation spells it.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Asleep => "asleep",

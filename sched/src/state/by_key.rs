@@ -19,12 +19,16 @@ pub struct ByKey<V: Clone> {
 /// A key that is part of a map. It is written down as a [`Key`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Place<'a> {
+    /// The resource, as in [`Key`].
     pub resource: &'a Resource,
+    /// Empty for cluster-scoped resources.
     pub namespace: &'a str,
+    /// Unique within the resource and namespace.
     pub name: &'a str,
 }
 
 impl Place<'_> {
+    /// An owned copy of the key.
     pub fn key(self) -> Key {
         Key::new(self.resource.clone(), self.namespace, self.name)
     }
@@ -182,6 +186,7 @@ impl<V: Clone> ByKey<V> {
 }
 
 impl<V: Clone> ByKey<V> {
+    /// The value under a key. Reading an encoded record fills the cache of its block.
     pub fn get<'a>(&self, place: impl Into<Place<'a>>) -> Option<&V> {
         self.slot(place).map(Slot::cached)
     }
@@ -211,6 +216,7 @@ impl<V: Clone> ByKey<V> {
         removed
     }
 
+    /// All entries, in order of their keys. Reading encoded records fills their caches.
     pub fn iter(&self) -> impl Iterator<Item = (Place<'_>, &V)> {
         self.slots(None).map(|(place, value)| (place, value.cached()))
     }

@@ -9,6 +9,7 @@ use std::fmt;
 pub struct Resource(Cow<'static, str>);
 
 impl Resource {
+    /// A resource from a literal name, for constants.
     pub const fn fixed(name: &'static str) -> Self {
         Self(Cow::Borrowed(name))
     }
@@ -26,6 +27,7 @@ impl Resource {
         self.0.starts_with('_')
     }
 
+    /// The plural name, followed by the API group if there is one: `deployments.apps`.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -45,12 +47,16 @@ pub fn resource_of<T: k8s_openapi::Resource>() -> Resource {
 /// Where one object is kept. `namespace` is empty for cluster-scoped resources.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Key {
+    /// The object's resource, without a version.
     pub resource: Resource,
+    /// Empty for cluster-scoped resources.
     pub namespace: String,
+    /// Unique within the resource and namespace.
     pub name: String,
 }
 
 impl Key {
+    /// The key of an object of any resource; [`Key::of`] takes the resource from a type.
     pub fn new(resource: Resource, namespace: impl Into<String>, name: impl Into<String>) -> Self {
         Self { resource, namespace: namespace.into(), name: name.into() }
     }

@@ -52,6 +52,7 @@ impl Revision {
         self.0 >> Self::COUNTER_BITS
     }
 
+    /// The revision that the following write gets.
     pub fn next(self) -> Self {
         Self(self.0 + 1)
     }

@@ -58,6 +58,7 @@ impl Object {
         Self { revision, packed, tree: value.into(), typed: OnceLock::new() }
     }
 
+    /// The revision of the write that produced this version.
     pub fn revision(&self) -> Revision {
         self.revision
     }
@@ -136,14 +137,17 @@ impl Object {
         cached.clone()?.downcast().ok()
     }
 
+    /// `metadata.uid`; empty if there is none.
     pub fn uid(&self) -> &str {
         self.packed.as_ref().map_or("", |packed| &packed.uid)
     }
 
+    /// The value of an entry of `metadata.labels`.
     pub fn label(&self, name: &str) -> Option<&str> {
         self.value()["metadata"]["labels"][name].as_str()
     }
 
+    /// The value of an entry of `metadata.annotations`.
     pub fn annotation(&self, name: &str) -> Option<&str> {
         self.value()["metadata"]["annotations"][name].as_str()
     }

@@ -21,7 +21,9 @@ use std::sync::Arc;
 /// One committed change: what the key held before and holds now.
 #[derive(Clone, Debug)]
 pub struct Change {
+    /// The revision at which it was committed.
     pub revision: Revision,
+    /// The object that changed.
     pub key: Key,
     /// `None` if the object was removed.
     pub object: Option<Arc<Object>>,
@@ -35,6 +37,7 @@ pub struct Change {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the oldest change still known is {oldest}")]
 pub struct Expired {
+    /// The history holds only the changes after this revision.
     pub oldest: Revision,
 }
 
@@ -42,6 +45,7 @@ pub struct Expired {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Snapshot {
     pub(crate) revision: Revision,
+    /// Each object and internal record, with the revision of its last write.
     pub objects: Vec<(Key, Revision, Value)>,
     pub(crate) adopted: Vec<(Key, Heads)>,
     /// Transactions that were ordered lately, oldest first.
@@ -55,7 +59,9 @@ pub struct Snapshot {
 /// Which group's order a store holds, and the how-manieth founding of that group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Lineage {
+    /// The Raft group's ID.
     pub group: String,
+    /// Grows with each recovery of the group.
     pub epoch: u64,
 }
 
@@ -67,7 +73,9 @@ pub struct Claim(u64);
 #[derive(Clone, Debug)]
 pub struct Frozen {
     pub(crate) revision: Revision,
+    /// All objects and internal records.
     pub objects: ByKey<Arc<Object>>,
+    /// The document heads from which each object was last committed; see [`Store::adopted`].
     pub adopted: ByKey<Arc<Heads>>,
     pub(crate) ordered: Vec<(TxnId, Revision)>,
     pub(crate) term: u64,
@@ -151,6 +159,7 @@ impl Store {
         store
     }
 
+    /// A full copy of the content, with every object decoded. [`Store::freeze`] is much cheaper.
     pub fn snapshot(&self) -> Snapshot {
         let objects = self.objects.slots(None);
         let adopted = self.adopted.iter();
@@ -178,10 +187,12 @@ impl Store {
         }
     }
 
+    /// The revision that the store has reached.
     pub fn revision(&self) -> Revision {
         self.revision
     }
 
+    /// The group and epoch whose state this is; `None` until a group is bootstrapped or followed.
     pub fn lineage(&self) -> Option<&Lineage> {
         self.lineage.as_ref()
     }
@@ -273,6 +284,7 @@ impl Store {
         &self.objects
     }
 
+    /// The current version of an object or internal record.
     pub fn get(&self, key: &Key) -> Option<&Arc<Object>> {
         self.objects.get(key)
     }
@@ -294,6 +306,7 @@ impl Store {
         self.objects.of(resource, namespace).map(|(place, object)| (place.key(), object))
     }
 
+    /// As [`Store::list`], decoded as a Kubernetes type. Objects that do not decode are left out.
     pub fn list_as<T>(&self, namespace: Option<&str>) -> Vec<Arc<T>>
     where
         T: k8s_openapi::Resource + DeserializeOwned + Send + Sync + 'static,
@@ -359,6 +372,7 @@ impl Store {
         }
     }
 
+    /// The changes after `revision`, oldest first. Unlike [`Store::changes_since`], it does not check the generation.
     pub fn changes_after(&self, revision: Revision) -> Result<Vec<Arc<Change>>, Expired> {
         if revision > self.revision {
             return Err(self.history.expired());

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 /// Something derived from the objects of one resource.
 pub trait Index: Default {
+    /// The resource whose changes are passed to [`Index::update`].
     const RESOURCE: Resource;
 
     /// Replaces what is known of `key`. `None`: the object is gone.

@@ -12,6 +12,7 @@ pub type Heads = Vec<[u8; 32]>;
 pub struct Txn {
     /// Given by whoever may have to send it again because the answer was lost: it then happens once at most.
     pub id: Option<TxnId>,
+    /// Applied in this order.
     pub writes: Vec<Write>,
 }
 
@@ -31,7 +32,9 @@ impl From<Vec<Write>> for Txn {
     }
 }
 
+/// One change to one object.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the variants' comments explain their fields")]
 pub enum Write {
     /// Create or replace an object. `metadata.resourceVersion` in `value` is ignored: the store sets it.
     Put { key: Key, value: Value, expect: Expect, intent: Option<Adopted> },
@@ -45,6 +48,7 @@ pub enum Write {
 }
 
 impl Write {
+    /// The key of the object that it changes.
     pub fn key(&self) -> &Key {
         match self {
             Self::Put { key, .. } | Self::Status { key, .. } | Self::Delete { key, .. } => key,
@@ -55,18 +59,25 @@ impl Write {
 /// What must be true of the object now for a write to happen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expect {
+    /// No precondition.
     Any,
+    /// The object does not exist.
     Absent,
+    /// The object exists, in any version.
     Present,
+    /// The object was last written at this revision.
     Revision(Revision),
+    /// The object exists and has this UID.
     Uid(String),
 }
 
 /// The intent change that a write adopts: the document's raw change and its heads afterwards.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Adopted {
+    /// The encoded change, which the store does not interpret.
     #[serde(with = "serde_bytes")]
     pub change: Vec<u8>,
+    /// The document's heads after the change.
     pub heads: Heads,
     /// What the change was prepared on. Where the object was last adopted from something else, the change would undo
     /// what its maker does not know of, and is refused as a conflict. `None`: whatever there is.
@@ -83,6 +94,7 @@ pub struct Applied {
 
 /// A transaction that was refused; nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum Refused {
     #[error("{0} already exists")]
     AlreadyExists(Key),
@@ -99,6 +111,7 @@ impl Refused {
         matches!(self, Self::Conflict { .. }) || self.key() != key
     }
 
+    /// The key of the write whose precondition failed.
     pub fn key(&self) -> &Key {
         match self {
             Self::AlreadyExists(key) | Self::NotFound(key) | Self::Conflict { key, .. } => key,
@@ -108,6 +121,7 @@ impl Refused {
 
 /// No group could take the write: unless it says otherwise, it may be tried again, or kept as intent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum Unavailable {
     #[error("there is no quorum: {0}")]
     NoQuorum(String),

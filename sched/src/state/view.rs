@@ -9,6 +9,7 @@ use tokio::sync::watch;
 pub struct Seen {
     /// See [`Store::generation`].
     pub generation: u64,
+    /// The revision up to which it has read.
     pub revision: Revision,
 }
 
@@ -63,6 +64,7 @@ impl View {
         }
     }
 
+    /// Runs `read` under the read lock, which blocks the writer meanwhile.
     pub fn read<R>(&self, read: impl FnOnce(&Store) -> R) -> R {
         read(&self.store.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -109,6 +111,7 @@ impl View {
         result
     }
 
+    /// The latest announced revision. It does not take the store's lock.
     pub fn revision(&self) -> Revision {
         *self.revision.borrow()
     }

@@ -13,52 +13,39 @@ use std::collections::HashMap;
 /// More than a mount creates during one lease.
 const FILES_PER_LEASE: u64 = 1000;
 
+/// Operations on one volume that a node sends to the leader together.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Batch {
+    /// The name of the tree: a volume's handle, or `HANDLE@ID` for a snapshot.
     pub volume: String,
     /// That of the first operation. The others have the following numbers.
     pub session: Option<Session>,
+    /// Applied in order, up to the first rejection.
     pub operations: Vec<Operation>,
     /// The nodes that have fsynced the operations' new pieces.
     pub placed: Vec<(Hash, Vec<NodeId>)>,
+    /// The modification time for changed directories, in nanoseconds since 1970.
     pub now_ns: i64,
 }
 
+/// One step of a [`Batch`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the variants' comments explain their fields")]
 pub enum Operation {
+    /// Changes the file tree.
     File(FileOp),
     /// Sets a file's content if its present content has the fingerprint `base`.
-    Replace {
-        ino: Ino,
-        base: u64,
-        extents: Vec<Extent>,
-        attributes: Attributes,
-    },
+    Replace { ino: Ino, base: u64, extents: Vec<Extent>, attributes: Attributes },
     /// Creates a hard link.
-    Link {
-        ino: Ino,
-        parent: Ino,
-        name: Name,
-    },
+    Link { ino: Ino, parent: Ino, name: Name },
     /// Keeps a name free for the creation of this inode. It commits nothing; see [`Reservations`].
-    Reserve {
-        mount: u64,
-        ino: Ino,
-        parent: Ino,
-        name: Name,
-    },
+    Reserve { mount: u64, ino: Ino, parent: Ino, name: Name },
     /// Keeps all free names of a directory for this mount. It commits nothing, and may be rejected as locked.
-    Lease {
-        mount: u64,
-        id: u64,
-        directory: Ino,
-    },
+    Lease { mount: u64, id: u64, directory: Ino },
+    /// Returns the directory lease with this ID.
     EndLease(u64),
     /// Takes, changes or releases a lock of the session's mount.
-    Lock {
-        ino: Ino,
-        lock: Lock,
-    },
+    Lock { ino: Ino, lock: Lock },
     /// Releases the locks of the pod's earlier mounts.
     ReleaseEarlierLocks,
     /// Lists a snapshot whose tree is complete.
@@ -78,6 +65,7 @@ impl Operation {
 
 /// Why an operation was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum Rejection {
     #[error(transparent)]
     Failed(#[from] Error),
@@ -101,12 +89,14 @@ impl From<Rejection> for Error {
 /// How far a batch got. Without a rejection, the remaining operations did not fit the transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcome {
+    /// The number of operations that succeeded, from the first on.
     pub done: usize,
     /// Of the operation after those that are done.
     pub rejection: Option<Rejection>,
 }
 
 impl Draft {
+    /// Applies a request without regard to reservations. A rejection becomes an error.
     pub fn apply(&mut self, request: &Request) -> Result<(), Error> {
         let outcome = self.apply_request(request, &mut Reservations::default());
         outcome.rejection.map_or(Ok(()), |rejection| Err(rejection.into()))
@@ -135,6 +125,7 @@ impl Draft {
         }
     }
 
+    /// Applies operations in order, until one is rejected or the draft is full.
     pub fn apply_batch(&mut self, batch: &Batch, reservations: &mut Reservations) -> Outcome {
         let placed: HashMap<Hash, &[NodeId]> =
             batch.placed.iter().map(|(hash, nodes)| (*hash, &nodes[..])).collect();

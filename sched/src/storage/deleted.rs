@@ -7,12 +7,16 @@ use super::{Records, Volume};
 use crate::state::{Expect, Key, Object, Write};
 use serde::{Deserialize, Serialize};
 
+/// The record of a deleted volume whose files are still kept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletedVolume {
+    /// The `volumeHandle` under which its files are stored.
     pub handle: String,
     /// Its last claim. Only a claim in the same namespace can get it back.
     pub claim: Key,
+    /// In bytes.
     pub capacity: u64,
+    /// When it was deleted, in nanoseconds since 1970.
     pub deleted_ns: i64,
 }
 

@@ -12,6 +12,7 @@ use std::sync::Arc;
 /// A draft takes no further operation beyond this size.
 const FULL_BYTES: usize = 512 << 10;
 
+/// Uncommitted edits on a copy of the volume metadata.
 pub struct Draft {
     snapshot: Snapshot,
     /// The edited keys, with the revisions that they had.
@@ -24,6 +25,7 @@ pub struct Draft {
 }
 
 impl Draft {
+    /// A draft without edits, on the store's current content.
     pub fn new(store: &Store) -> Self {
         let lineage = store.lineage().map(|lineage| format!("{}/{}", lineage.group, lineage.epoch));
         let writer = digest(lineage.unwrap_or_default().as_bytes());
@@ -37,6 +39,7 @@ impl Draft {
         }
     }
 
+    /// Whether the edits are large enough for one transaction, so that no more should be added.
     pub fn is_full(&self) -> bool {
         self.bytes >= FULL_BYTES
     }

@@ -15,24 +15,35 @@ const MAX_LOCKS: usize = 1024;
 /// Locks of different families do not conflict, as on Linux.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum LockFamily {
+    /// Whole-file locks of `flock(2)`.
     Flock,
+    /// Byte-range locks of `fcntl(2)`.
     Posix,
 }
 
+/// What a lock request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LockMode {
+    /// Releases the range.
     Unlocked,
+    /// A read lock: it conflicts only with exclusive locks.
     Shared,
+    /// A write lock: it conflicts with every lock of another owner.
     Exclusive,
 }
 
+/// An advisory lock on a byte range, held or requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lock {
+    /// The ID of the mount through which it was taken.
     pub mount: u64,
     /// The process or open file, as the mount's kernel numbers it.
     pub owner: u64,
+    /// The requesting process. It is informational: conflicts do not depend on it.
     pub pid: u32,
+    /// The system call that took it.
     pub family: LockFamily,
+    /// Never `Unlocked` in a lock that is held.
     pub mode: LockMode,
     /// The first byte.
     pub start: u64,
@@ -55,6 +66,7 @@ impl Lock {
 pub struct LockTable(Vec<Lock>);
 
 impl LockTable {
+    /// Whether no lock is held.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -126,6 +138,7 @@ fn key(volume: &str, ino: Ino) -> Key {
 }
 
 impl Records<'_> {
+    /// The locks on a file, without those of pods that have ended.
     pub fn locks(self, volume: &str, ino: Ino) -> LockTable {
         self.lock_record(&key(volume, ino)).table
     }

@@ -64,7 +64,9 @@ pub const MAX_FILES: usize = 250_000;
 pub(crate) const MAX_PIECES: usize = 500_000;
 /// Extents per file, so that its inode and piece records fit one transaction.
 pub const MAX_EXTENTS: usize = 16_384;
+/// The size limit of a file in a shared volume.
 pub const MAX_FILE_BYTES: u64 = MAX_EXTENTS as u64 * PIECE_BYTES as u64;
+/// The length limit of a file name, as Linux's `NAME_MAX`.
 pub const MAX_NAME_BYTES: usize = 255;
 
 /// The file in the artifact volume that holds a blob. No pod can name another namespace's blob.

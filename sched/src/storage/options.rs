@@ -12,7 +12,9 @@ pub const DURABILITY_ANNOTATION: &str = "gaggle.dev/durability";
 
 const COPIES: RangeInclusive<usize> = 2..=9;
 
+/// Why the value of a claim's annotation is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum OptionError {
     #[error("must be a number from {} to {}", COPIES.start(), COPIES.end())]
     Copies,
@@ -31,6 +33,7 @@ pub enum Durability {
 }
 
 impl Durability {
+    /// The value as the annotation spells it.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Close => "close",
@@ -47,6 +50,7 @@ impl FromStr for Durability {
     }
 }
 
+/// Parses the annotation with the number of copies, and checks its range.
 pub fn parse_copies(text: &str) -> Result<usize, OptionError> {
     text.parse().ok().filter(|copies| COPIES.contains(copies)).ok_or(OptionError::Copies)
 }
@@ -62,6 +66,7 @@ impl<'a> Records<'a> {
         asked.unwrap_or(*COPIES.start())
     }
 
+    /// The durability that the volume's claim asks for; the default if its annotation is absent or invalid.
     pub fn durability(self, volume: &Volume) -> Durability {
         self.option(volume, DURABILITY_ANNOTATION).and_then(|text| text.parse().ok()).unwrap_or_default()
     }

@@ -39,7 +39,9 @@ const MAX_SMALL_EXTENTS: usize = 64;
 
 pub(super) const SET_GROUP_ID: u16 = 0o2000;
 
+/// An inode number, unique within a volume.
 pub type Ino = u64;
+/// The inode number of every volume's root directory.
 pub const ROOT: Ino = 1;
 /// A file name. It need not be UTF-8.
 pub type Name = ByteBuf;
@@ -49,6 +51,7 @@ pub type Name = ByteBuf;
 pub struct Hash(#[serde(with = "serde_bytes")] pub [u8; 32]);
 
 impl Hash {
+    /// Parses exactly 64 hexadecimal digits, as `Display` writes them.
     pub fn from_hex(text: &str) -> Option<Self> {
         let mut bytes = [0; 32];
         for (index, byte) in bytes.iter_mut().enumerate() {
@@ -69,6 +72,7 @@ impl fmt::Display for Hash {
 pub struct NodeId(pub u64);
 
 impl NodeId {
+    /// The first 64 bits of the peer ID's SHA-256.
     pub fn of(peer: &str) -> Self {
         Self(digest(peer.as_bytes()))
     }
@@ -81,12 +85,16 @@ pub(super) fn digest(bytes: &[u8]) -> u64 {
 /// A part of a file's content, at most [`PIECE_BYTES`] long.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Extent {
+    /// Bytes that are stored in the inode itself.
     Inline(ByteBuf),
+    /// A piece in the blob store, and its length in bytes.
     Piece(Hash, u32),
+    /// A hole of this many bytes.
     Zeros(u32),
 }
 
 impl Extent {
+    /// The number of bytes of the file that it covers.
     pub fn size(&self) -> u64 {
         match self {
             Self::Inline(bytes) => bytes.len() as u64,
@@ -124,7 +132,9 @@ pub fn joinable_tail(extents: &[Extent]) -> Option<usize> {
     (count > MAX_SMALL_EXTENTS).then(|| extents.len() - small.unwrap_or(count))
 }
 
+/// The type of an inode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "POSIX file types")]
 pub enum Kind {
     File,
     Directory,
@@ -137,7 +147,9 @@ pub enum Kind {
 /// One operation: the Raft group and epoch that committed it, and its number there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
+    /// A digest of the group ID and epoch.
     pub writer: u64,
+    /// Counts that writer's operations from 1.
     pub number: u64,
 }
 
@@ -150,6 +162,7 @@ impl Clock {
         self.0.get(&version.writer).copied().unwrap_or(0) >= version.number
     }
 
+    /// Whether this replica contains every operation that `other` does.
     pub fn contains_all(&self, other: &Self) -> bool {
         other.versions().all(|version| self.contains(version))
     }
@@ -159,18 +172,26 @@ impl Clock {
     }
 }
 
+/// The metadata and content list of a file, directory or other node of a tree.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inode {
+    /// Its own number, which a rename does not change.
     pub ino: Ino,
     /// For a file with hard links, the directory in which it was created or to which it was last moved.
     pub parent: Ino,
+    /// The file type.
     pub kind: Kind,
+    /// The permission bits, including set-user-ID, set-group-ID and sticky.
     pub mode: u16,
+    /// The owner's numeric user ID.
     pub uid: u32,
+    /// The numeric group ID.
     pub gid: u32,
+    /// The modification time, in nanoseconds since 1970.
     pub mtime_ns: i64,
     /// The last change of a file, or the creation or last move of a directory.
     pub version: Version,
+    /// The content, in order and without gaps.
     pub extents: Vec<Extent>,
 }
 
@@ -181,10 +202,12 @@ impl Inode {
         Self { ino, parent: ROOT, kind, mode, uid: 0, gid: 0, mtime_ns, version, extents }
     }
 
+    /// The length of the content in bytes, including holes.
     pub fn size(&self) -> u64 {
         self.extents.iter().map(Extent::size).sum()
     }
 
+    /// Whether its kind is [`Kind::Directory`].
     pub fn is_directory(&self) -> bool {
         self.kind == Kind::Directory
     }
@@ -197,6 +220,7 @@ impl Inode {
         }
     }
 
+    /// The target of a symbolic link; `None` for other kinds.
     pub fn link_target(&self) -> Option<&[u8]> {
         match (self.kind, self.extents.first()) {
             (Kind::Symlink, Some(Extent::Inline(target))) => Some(target),
@@ -208,7 +232,9 @@ impl Inode {
 /// The space that a volume takes. One shard alone may be negative.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
+    /// The sum of the files' sizes.
     pub bytes: i64,
+    /// The number of files, including directories.
     pub files: i64,
 }
 

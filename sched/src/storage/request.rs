@@ -4,8 +4,11 @@ use super::{Extent, Hash, Ino, Inode, MAX_FILE_BYTES, MAX_NAME_BYTES, Name, Node
 use crate::state::Key;
 use serde::{Deserialize, Serialize};
 
+/// A single change of volume metadata.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the variants' comments explain their fields")]
 pub enum Request {
+    /// Applies `op` to `volume`, like a [`Batch`](super::Batch) of one operation with the same fields.
     Files {
         volume: String,
         session: Option<Session>,
@@ -21,23 +24,33 @@ pub enum Request {
 /// The position of an operation among those of one mount. It makes a repeated operation do nothing.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Session {
+    /// The pod that the mount serves. Its operations are refused once it has ended.
     pub pod: Key,
+    /// Distinguishes the pod from others of the same name.
     pub pod_uid: String,
+    /// Distinguishes the pod's mounts.
     pub mount: u64,
+    /// The operation's sequence number within the mount, from 1.
     pub number: u64,
     /// The number of the mount's last acknowledged operation.
     pub after: u64,
 }
 
+/// Changes to an inode's attributes. `None` keeps the current value.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Attributes {
+    /// The new permission bits.
     pub mode: Option<u16>,
+    /// The new owner, as a numeric user ID.
     pub uid: Option<u32>,
+    /// The new numeric group ID.
     pub gid: Option<u32>,
+    /// The new modification time, in nanoseconds since 1970.
     pub mtime_ns: Option<i64>,
 }
 
 impl Attributes {
+    /// Overwrites the inode's attributes with those that are set.
     pub fn apply_to(&self, inode: &mut Inode) {
         inode.mode = self.mode.unwrap_or(inode.mode);
         inode.uid = self.uid.unwrap_or(inode.uid);
@@ -66,49 +79,26 @@ impl Attributes {
     }
 }
 
+/// A change to a volume's file tree.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the variants' comments explain their fields")]
 pub enum FileOp {
-    Create {
-        parent: Ino,
-        name: Name,
-        inode: Inode,
-    },
+    /// Adds `inode` to the directory `parent` under a name that must be free.
+    Create { parent: Ino, name: Name, inode: Inode },
     /// Creates or replaces the file at a path, and creates missing parents. An existing directory is kept.
-    Install {
-        path: Vec<Name>,
-        inode: Inode,
-    },
-    Remove {
-        parent: Ino,
-        name: Name,
-        directory: bool,
-    },
-    Rename {
-        from: (Ino, Name),
-        to: (Ino, Name),
-        replace: bool,
-    },
-    SetAttributes {
-        ino: Ino,
-        attributes: Attributes,
-    },
-    SetContent {
-        ino: Ino,
-        extents: Vec<Extent>,
-        attributes: Attributes,
-    },
-    Append {
-        ino: Ino,
-        extents: Vec<Extent>,
-        attributes: Attributes,
-    },
+    Install { path: Vec<Name>, inode: Inode },
+    /// Removes an entry from `parent`: as `rmdir` if `directory` is set, otherwise as `unlink`.
+    Remove { parent: Ino, name: Name, directory: bool },
+    /// Moves an entry; each side is a directory and a name. An existing target is an error unless `replace` is set.
+    Rename { from: (Ino, Name), to: (Ino, Name), replace: bool },
+    /// Changes an inode's attributes and keeps its content.
+    SetAttributes { ino: Ino, attributes: Attributes },
+    /// Replaces a file's whole content, and applies `attributes`.
+    SetContent { ino: Ino, extents: Vec<Extent>, attributes: Attributes },
+    /// Adds extents at the end of a file, and applies `attributes`.
+    Append { ino: Ino, extents: Vec<Extent>, attributes: Attributes },
     /// Replaces extents by others with the same bytes, if they are still at that index.
-    Join {
-        ino: Ino,
-        index: usize,
-        old: Vec<Extent>,
-        extents: Vec<Extent>,
-    },
+    Join { ino: Ino, index: usize, old: Vec<Extent>, extents: Vec<Extent> },
     /// Changes no file. It succeeds if the session's earlier operations are all in the state.
     Confirm,
 }
@@ -126,7 +116,9 @@ impl FileOp {
     }
 }
 
+/// Why a file operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum Error {
     #[error("no such file or directory")]
     NotFound,
@@ -144,6 +136,7 @@ pub enum Error {
     NameTooLong,
     #[error("a file can hold at most {} GiB: split it", MAX_FILE_BYTES >> 30)]
     TooLarge,
+    /// The operation is not valid, like `EINVAL`.
     #[error("{0}")]
     Invalid(String),
     #[error("no space left: {0}")]
@@ -151,6 +144,7 @@ pub enum Error {
     /// The mount cannot go on, through no fault of its pod.
     #[error("{0}")]
     Disrupted(String),
+    /// Any other failure, like `EIO`.
     #[error("{0}")]
     Io(String),
 }

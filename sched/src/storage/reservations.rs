@@ -26,6 +26,7 @@ struct Held {
     since: Duration,
 }
 
+/// The reserved names and leased directories, in the leader's memory.
 #[derive(Default)]
 pub struct Reservations {
     names: BTreeMap<(Directory, Name), Held>,

@@ -10,8 +10,11 @@ const OTHERS_PART: usize = 10;
 /// What the cluster can run out of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measure {
+    /// Disk space for file content.
     Bytes,
+    /// Records of files.
     Files,
+    /// Records of pieces.
     Pieces,
 }
 

@@ -8,11 +8,14 @@ use super::{Draft, Error, Records, Usage, Version};
 use crate::state::{Expect, Key, Write};
 use serde::{Deserialize, Serialize};
 
+/// The record that lists a snapshot of a volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeSnapshot {
+    /// Unique within the volume.
     pub name: String,
     /// Random.
     pub id: u64,
+    /// When it was taken, in nanoseconds since 1970.
     pub taken_ns: i64,
     /// Of the volume at that time.
     pub usage: Usage,
@@ -43,6 +46,7 @@ impl Records<'_> {
         all
     }
 
+    /// The volume's snapshot of this name, if it is listed.
     pub fn snapshot(self, volume: &str, name: &str) -> Option<VolumeSnapshot> {
         self.get(&snapshot_key(volume, name))
     }

@@ -19,6 +19,7 @@ pub fn rank(hash: Hash, node: NodeId) -> u64 {
     digest(&[&hash.0[..], &node.0.to_be_bytes()].concat())
 }
 
+/// Something that a survey found to be unused, and that can be deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Garbage {
     /// A record that nothing refers to, at its present revision.
@@ -46,10 +47,12 @@ impl Survey {
         Ok(Self(volumes))
     }
 
+    /// The pieces that any volume refers to.
     pub fn pieces(&self) -> HashSet<Hash> {
         self.0.values().flat_map(HashMap::keys).copied().collect()
     }
 
+    /// The records, logs and artifacts that nothing uses. `records` must be those that were surveyed.
     pub fn garbage(&self, records: Records) -> Vec<Garbage> {
         let handles = records.volumes().map(|volume| volume.handle);
         let handles = handles.chain(records.deleted_volumes().into_iter().map(|deleted| deleted.handle));

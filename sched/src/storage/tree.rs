@@ -29,8 +29,11 @@ pub fn is_valid_handle(handle: &str) -> bool {
 /// A PersistentVolume of the `shared` class.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Volume {
+    /// The CSI `volumeHandle`, under which its files are stored.
     pub handle: String,
+    /// In bytes; 0 if the PersistentVolume states none.
     pub capacity: u64,
+    /// The claim that its `claimRef` names, which may no longer exist.
     pub claim: Option<Key>,
 }
 
@@ -58,14 +61,17 @@ impl<'a> Records<'a> {
         decode(&self.0.slot(key)?)
     }
 
+    /// The files of a volume, by its handle, or of a snapshot, by `HANDLE@ID`. It need not exist.
     pub fn tree(self, volume: &'a str) -> Tree<'a> {
         Tree { records: self, volume }
     }
 
+    /// All shared PersistentVolumes. The built-in volumes for logs and artifacts are not among them.
     pub fn volumes(self) -> impl Iterator<Item = Volume> {
         self.0.of(&VOLUMES, None).filter_map(|(_, object)| Volume::of(object))
     }
 
+    /// The volume with this handle, including the built-in ones for logs and artifacts.
     pub fn volume(self, handle: &str) -> Option<Volume> {
         if handle == LOGS || handle == ARTIFACTS {
             return Some(Volume { handle: handle.into(), capacity: i64::MAX as u64, claim: None });
@@ -92,10 +98,12 @@ impl<'a> Records<'a> {
         self.0.namespaces(&INODES).filter_map(|scope| scope.strip_prefix('@'))
     }
 
+    /// The nodes that hold a piece; `None` if the piece has no record.
     pub fn holders(self, hash: Hash) -> Option<Vec<NodeId>> {
         self.get(&piece_key(hash))
     }
 
+    /// The version vector of the operations that these records contain.
     pub fn clock(self) -> Clock {
         let versions = self.0.slots_of(&CLOCKS, None).filter_map(|(_, object)| decode::<Version>(&object));
         Clock(versions.map(|version| (version.writer, version.number)).collect())
@@ -106,6 +114,7 @@ impl<'a> Records<'a> {
         self.0.count(&INODES).max(self.0.count(&ENTRIES))
     }
 
+    /// The number of recorded pieces in the cluster, not counting copies.
     pub fn piece_count(self) -> usize {
         self.0.count(&PIECES)
     }
@@ -119,6 +128,7 @@ pub struct Tree<'a> {
 }
 
 impl<'a> Tree<'a> {
+    /// The inode with this number; [`Error::Stale`] if there is none.
     pub fn inode(self, ino: Ino) -> Result<Inode, Error> {
         match self.records.0.slot(&inode_key(self.volume, ino)) {
             Some(object) => decode(&object).ok_or_else(unreadable),
@@ -128,6 +138,7 @@ impl<'a> Tree<'a> {
         }
     }
 
+    /// As [`Tree::inode`], but [`Error::NotDirectory`] for other kinds.
     pub fn directory(self, ino: Ino) -> Result<Inode, Error> {
         Some(self.inode(ino)?).filter(Inode::is_directory).ok_or(Error::NotDirectory)
     }
@@ -137,6 +148,7 @@ impl<'a> Tree<'a> {
         self.records.get(&links_key(self.volume, ino)).unwrap_or(1)
     }
 
+    /// The inode that `name` refers to in the directory `parent`; [`Error::NotFound`] if there is no such entry.
     pub fn lookup(self, parent: Ino, name: &[u8]) -> Result<Inode, Error> {
         if name.len() > MAX_NAME_BYTES {
             return Err(Error::NameTooLong);
@@ -186,6 +198,7 @@ impl<'a> Tree<'a> {
         operations
     }
 
+    /// The volume's usage, summed over its shards.
     pub fn usage(self) -> Usage {
         let scope = scope(self.volume);
         let shards =
@@ -232,6 +245,7 @@ pub struct Walk {
 }
 
 impl Walk {
+    /// A walk below `directory` that descends at most `max_depth` levels. With 1, it lists only the directory's entries.
     pub fn new(snapshot: Snapshot, volume: &str, directory: Ino, max_depth: usize) -> Self {
         Self { snapshot, volume: volume.to_owned(), max_depth, stack: vec![(directory, Name::new())] }
     }

@@ -15,7 +15,9 @@ const KEY: &str = "key";
 /// A blob that holds some of an input.
 #[derive(Debug, PartialEq)]
 pub struct Part {
+    /// The blob's name within the workflow's namespace.
     pub blob: String,
+    /// Where the blob and the input lie relative to each other.
     pub place: Place,
 }
 

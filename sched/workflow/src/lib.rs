@@ -31,6 +31,7 @@ pub trait ApiRules: Send + Sync {
     /// Applies a strategic merge patch, given as YAML or JSON, to a pod's spec.
     fn patch_pod_spec(&self, spec: Value, patch: &str) -> Result<Value, String>;
 
+    /// Parses a YAML document into JSON. The error is a message for the user.
     fn parse_yaml(&self, text: &str) -> Result<Value, String>;
 
     /// Defaults and validates a new object. The plural ends in `.GROUP`, except in the core group.

@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 /// The label that tells the series of different namespaces apart.
 pub(crate) const NAMESPACE_LABEL: &str = "workflow_namespace";
 
+/// The type of a metric.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "Prometheus' metric types, name for name")]
 pub enum SeriesKind {
     #[default]
     Gauge,
@@ -17,15 +19,20 @@ pub enum SeriesKind {
     Histogram,
 }
 
+/// The stored state of one Prometheus time series.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Series {
     pub(crate) name: String,
+    /// The metric's `# HELP` text.
     pub help: String,
+    /// The labels that distinguish it from other series of the same name.
     pub labels: BTreeMap<String, String>,
+    /// The metric's `# TYPE`.
     pub kind: SeriesKind,
     /// For a histogram, the sum of its observations.
     pub value: f64,
+    /// For a histogram, the number of its observations.
     pub count: u64,
     /// Upper bounds with their cumulative counts.
     pub buckets: Vec<(f64, u64)>,

@@ -4,29 +4,37 @@ use gaggle_sched::state::{Key, Object, Resource};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+/// The API group of Argo's kinds.
 pub const GROUP: &str = "argoproj.io";
+/// The `apiVersion` of Argo's kinds.
 pub const API_VERSION: &str = "argoproj.io/v1alpha1";
 /// The source of Events.
 pub(crate) const CONTROLLER: &str = "workflow-controller";
 
+/// The resource of Workflows.
 pub const WORKFLOWS: Resource = Resource::fixed("workflows.argoproj.io");
 pub(crate) const TEMPLATES: Resource = Resource::fixed("workflowtemplates.argoproj.io");
 pub(crate) const CLUSTER_TEMPLATES: Resource = Resource::fixed("clusterworkflowtemplates.argoproj.io");
+/// The resource of CronWorkflows.
 pub const CRON_WORKFLOWS: Resource = Resource::fixed("cronworkflows.argoproj.io");
 pub(crate) const PODS: Resource = Resource::fixed("pods");
 pub(crate) const CLAIMS: Resource = Resource::fixed("persistentvolumeclaims");
 pub(crate) const BUDGETS: Resource = Resource::fixed("poddisruptionbudgets.policy");
 pub(crate) const CONFIG_MAPS: Resource = Resource::fixed("configmaps");
 
+/// Labels an object that a Workflow created with that Workflow's name.
 pub const WORKFLOW: &str = "workflows.argoproj.io/workflow";
 pub(crate) const PHASE: &str = "workflows.argoproj.io/phase";
+/// The label that is `true` once a Workflow has finished.
 pub const COMPLETED: &str = "workflows.argoproj.io/completed";
 pub(crate) const CRON_WORKFLOW: &str = "workflows.argoproj.io/cron-workflow";
 pub(crate) const TEMPLATE: &str = "workflows.argoproj.io/workflow-template";
 pub(crate) const CLUSTER_TEMPLATE: &str = "workflows.argoproj.io/cluster-workflow-template";
+/// Labels a resubmitted Workflow with the name of the original.
 pub const RESUBMITTED_FROM: &str = "workflows.argoproj.io/resubmitted-from-workflow";
 /// Annotates a Workflow with the name of an earlier one, whose successful steps it does not run again.
 pub(crate) const MEMOIZED_FROM: &str = "gaggle.dev/memoized-from";
+/// Annotates a pod with the full name of its workflow node.
 pub const NODE_NAME: &str = "workflows.argoproj.io/node-name";
 /// Annotates a pod with the name of its template.
 pub const POD_TEMPLATE: &str = "gaggle.dev/workflow-template";

@@ -13,7 +13,9 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// One record per workflow, with its overall state. It is named by the Workflow's UID.
 pub const RUNS: Resource = Resource::fixed("workflowruns.gaggle.dev");
+/// One record per [`Node`].
 pub const NODES: Resource = Resource::fixed("workflownodes.gaggle.dev");
 /// Written once: a workflow's program, and the items of its loops.
 pub(crate) const CONSTANTS: Resource = Resource::fixed("workflowconstants.gaggle.dev");
@@ -21,7 +23,9 @@ pub(crate) const LOCKS: Resource = Resource::fixed("workflowlocks.gaggle.dev");
 /// One per time series. No workflow owns them.
 pub(crate) const METRICS: Resource = Resource::fixed("workflowmetrics.gaggle.dev");
 
+/// The phase of a workflow or one of its nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "Argo's node phases, name for name")]
 pub enum Phase {
     #[default]
     Pending,
@@ -34,16 +38,20 @@ pub enum Phase {
 }
 
 impl Phase {
+    /// Whether it is neither `Pending` nor `Running`.
     pub fn is_finished(self) -> bool {
         !matches!(self, Self::Pending | Self::Running)
     }
 
+    /// Whether it is `Failed` or `Error`.
     pub fn is_failure(self) -> bool {
         matches!(self, Self::Failed | Self::Error)
     }
 }
 
+/// The `type` of a workflow node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "named after Argo's node and template types")]
 pub enum Kind {
     Pod,
     Steps,
@@ -121,6 +129,7 @@ impl Totals {
     }
 }
 
+/// One node of a workflow's graph (not a machine): the record behind an entry of `status.nodes`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Node {
@@ -128,36 +137,51 @@ pub struct Node {
     pub path: String,
     /// Argo's `displayName`; `None` if that is the node's whole name.
     pub display: Option<String>,
+    /// Argo's `type`.
     pub kind: Kind,
+    /// The template that it runs.
     pub template: TemplateId,
+    /// The path of the node that created it; `None` at the top.
     pub parent: Option<String>,
     /// The enclosing steps or DAG node.
     pub boundary: Option<String>,
     /// The siblings that it waited for.
     pub after: Vec<String>,
+    /// The number of enclosing steps and DAG nodes, which bounds recursion.
     pub depth: u32,
     /// Orders nodes by creation.
     pub serial: u64,
+    /// Whether a lifecycle hook or exit handler started it: Argo's `nodeFlag.hooked`.
     pub is_hook: bool,
     /// Part of an exit handler, which outlives `stop` and the workflow's deadline.
     pub in_exit: bool,
+    /// Whether its `outputs.result` is used, so that standard output must be captured.
     pub wants_result: bool,
     /// Its number under a Retry node.
     pub attempt: Option<u32>,
 
+    /// `Pending` until it runs.
     pub phase: Phase,
+    /// Why it waits, failed or was skipped.
     pub message: Option<String>,
     /// It holds its locks and was not found in a cache.
     pub admitted: bool,
+    /// Argo's `startedAt`, in milliseconds since 1970 like the other times.
     pub started: Millis,
+    /// Argo's `finishedAt`; `None` until it ends.
     pub finished: Option<Millis>,
+    /// The earliest of its template's timeouts and the deadline that it inherits from its parent.
     pub deadline: Option<Millis>,
+    /// The parameters and artifacts that its template was called with.
     pub inputs: Values,
+    /// The parameters, artifacts and result that it produced.
     pub outputs: Values,
 
+    /// The name of its pod, once there is one.
     pub pod: Option<String>,
     /// The blobs that its pod may write.
     pub uploads: Vec<String>,
+    /// The cluster node that its pod was bound to: Argo's `hostNodeName`.
     pub host: Option<String>,
     /// A daemon's address, from the moment it is ready.
     pub ip: Option<String>,
@@ -165,8 +189,11 @@ pub struct Node {
     pub usage: Option<(u64, u64)>,
     /// A Retry node's current attempt.
     pub current: Option<u32>,
+    /// The progress of its loop; `None` if it is not a loop.
     pub fan_out: Option<FanOut>,
+    /// Its cache lookup; `None` unless its template has `memoize`.
     pub memo: Option<Memo>,
+    /// The work that the leader carries out for it instead of a pod.
     pub request: Option<Request>,
     /// The answer to the request, or a user's answer to a Suspend node.
     pub report: Option<Box<Report>>,
@@ -213,6 +240,7 @@ pub struct FanOut {
     pub(crate) errored: usize,
 }
 
+/// A node's cache key, and whether it was a hit: Argo's `memoizationStatus`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Memo {
@@ -225,9 +253,13 @@ pub struct Memo {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Values {
+    /// The values by parameter name.
     pub parameters: BTreeMap<String, String>,
+    /// Each name occurs once.
     pub artifacts: Vec<Artifact>,
+    /// Argo's `outputs.result`, such as a container's standard output.
     pub result: Option<String>,
+    /// Argo's `outputs.exitCode`: the exit code of the container that decided the outcome, as text.
     pub exit_code: Option<String>,
 }
 
@@ -236,6 +268,7 @@ impl Values {
         self.artifacts.iter().find(|artifact| artifact.name == name)
     }
 
+    /// The approximate stored size. Artifacts count with their descriptions, not with their blobs.
     pub fn bytes(&self) -> usize {
         let parameters = self.parameters.iter().map(|(name, value)| name.len() + value.len());
         let artifacts = self.artifacts.iter().map(|artifact| compact(artifact).to_string().len());
@@ -254,21 +287,31 @@ impl Values {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Artifact {
+    /// The name by which templates refer to it.
     pub name: String,
+    /// Where it is placed in, or read from, the container.
     pub path: Option<String>,
     /// The name of a tar archive in the blob store, within the workflow's namespace.
     pub blob: Option<String>,
+    /// Its location in S3 or Google Cloud Storage.
     pub bucket: Option<Location>,
     /// `archive: none`: it is neither packed nor unpacked.
     pub plain: bool,
     /// The gzip level for a bucket.
     pub compression: Option<u32>,
+    /// The literal content of a `raw` artifact.
     pub data: Option<String>,
+    /// The source of an `http` artifact.
     pub url: Option<String>,
+    /// The HTTP headers for `url`. For a blob, the entry `key` holds its key, if it has one.
     pub headers: Vec<(String, String)>,
+    /// Argo's `subPath`: only this part of the content is used.
     pub sub_path: Option<String>,
+    /// The permission bits to set on an input.
     pub mode: Option<u32>,
+    /// Whether `mode` also applies to everything inside a directory.
     pub recurse_mode: bool,
+    /// Whether it may be missing without failing the task.
     pub optional: bool,
     /// It is deleted when the workflow finishes.
     pub transient: bool,
@@ -299,10 +342,12 @@ pub fn compact(value: &impl Serialize) -> Value {
 pub struct Records<'a> {
     pub(crate) store: &'a Store,
     pub(crate) key: &'a Key,
+    /// The Workflow that owns them.
     pub workflow: &'a Object,
 }
 
 impl<'a> Records<'a> {
+    /// The records of the Workflow under `key`; `None` if it does not exist.
     pub fn of(store: &'a Store, key: &'a Key) -> Option<Self> {
         Some(Self { store, key, workflow: store.get(key)? })
     }
@@ -323,10 +368,12 @@ impl<'a> Records<'a> {
         self.store.get(&self.run_key())?.typed()
     }
 
+    /// The node with this [`Node::path`], if it has been created.
     pub fn node(&self, path: &str) -> Option<Arc<Node>> {
         self.store.get(&self.node_key(path))?.typed()
     }
 
+    /// The spec and templates as frozen at the start; `None` before the workflow has started.
     pub fn program(&self) -> Option<Arc<Program>> {
         self.store.get(&self.constant_key("program"))?.typed()
     }

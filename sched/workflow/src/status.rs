@@ -68,6 +68,7 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// Takes the workflow's nodes and program. They are shared with the store, not copied.
     pub fn of(records: Records) -> Self {
         let nodes = records.owned(crate::record::NODES).map(|(_, node)| node.clone()).collect();
         Self {

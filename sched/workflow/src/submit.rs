@@ -73,6 +73,7 @@ pub fn memoized(workflow: Value, original: &str) -> Value {
 /// Overrides for a Workflow that is submitted: Argo's `SubmitOpts`.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+#[expect(missing_docs, reason = "Argo's `SubmitOpts`, name for name")]
 pub struct Overrides {
     pub name: Option<String>,
     pub generate_name: Option<String>,
@@ -86,6 +87,7 @@ pub struct Overrides {
 }
 
 impl Overrides {
+    /// The workflow with these overrides. Fails if a parameter or label is not `NAME=VALUE`.
     pub fn apply(&self, mut workflow: Value) -> Result<Value, String> {
         if self.generate_name.is_some()
             && let Some(metadata) = workflow["metadata"].as_object_mut()
@@ -105,6 +107,7 @@ impl Overrides {
     }
 }
 
+/// Parses `NAME=VALUE` texts. Of several with the same name, the last wins.
 pub fn pairs(texts: impl IntoIterator<Item = impl AsRef<str>>) -> Result<BTreeMap<String, String>, String> {
     let pair = |text: &str| {
         text.split_once('=')
@@ -117,6 +120,7 @@ pub fn pairs(texts: impl IntoIterator<Item = impl AsRef<str>>) -> Result<BTreeMa
 /// The options of a verb that changes a workflow.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+#[expect(missing_docs, reason = "the fields of Argo's workflow requests, name for name")]
 pub struct Change {
     pub node_field_selector: String,
     pub restart_successful: bool,

@@ -25,10 +25,13 @@ pub(crate) const LOGS_SUFFIX: &str = "-logs";
 /// The container that outputs are read from.
 pub const MAIN: &str = "main";
 
+/// What the agent provides to a workflow's pod, and collects from it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PodTask {
+    /// The artifacts to place before the pod's containers start.
     pub inputs: Vec<Artifact>,
+    /// The output parameters to read from files.
     pub parameters: Vec<OutputFile>,
     /// Each has a `blob` or `bucket` to write, and a `path` to read unless it is one of the [logs](Self::logs).
     pub artifacts: Vec<Artifact>,
@@ -36,13 +39,17 @@ pub struct PodTask {
     pub result: bool,
 }
 
+/// An output parameter, and where its value is read from.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OutputFile {
+    /// The parameter's name.
     pub name: String,
+    /// A file in the main container, or a JSONPath in [`Request::queries`].
     pub path: String,
 }
 
 impl PodTask {
+    /// The task in the pod's annotation; `None` if it is absent or does not parse.
     pub fn of(pod: &Pod) -> Option<Self> {
         serde_json::from_str(pod.metadata.annotations.as_ref()?.get(ANNOTATION)?).ok()
     }
@@ -53,16 +60,19 @@ impl PodTask {
         without_path.filter_map(|artifact| Some((artifact.name.strip_suffix(LOGS_SUFFIX)?, artifact)))
     }
 
+    /// Whether the agent has anything to collect.
     pub fn has_outputs(&self) -> bool {
         self.result || !self.parameters.is_empty() || !self.artifacts.is_empty()
     }
 }
 
+/// The answer to a [`PodTask`] or a [`Request`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
     /// Outputs whose files do not exist are left out.
     pub outputs: Values,
+    /// Why the work could not be completed; `None` on success.
     pub error: Option<String>,
 }
 
@@ -70,7 +80,9 @@ pub struct Report {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Request {
+    /// The JSON text of the template or listing.
     pub template: String,
+    /// The name of the ServiceAccount on whose behalf it is carried out.
     pub service_account: String,
     /// Output parameters of a `resource` template, each with its JSONPath.
     pub queries: Vec<OutputFile>,
@@ -114,7 +126,9 @@ pub fn explain_wait(store: &Store, node_key: &Key, message: Option<String>) -> O
 /// A `data` template with its tags substituted.
 #[derive(Serialize, Deserialize)]
 pub struct Listing {
+    /// The bucket and the key prefix to list.
     pub location: Location,
+    /// The `transformation` expressions, applied to the list in order.
     pub expressions: Vec<String>,
 }
 
@@ -128,13 +142,18 @@ pub(crate) fn jq_path(filter: &str) -> Option<String> {
 /// The supported `flags` of a resource template: `KIND [NAME]`, a label selector and a namespace.
 #[derive(Default)]
 pub struct ResourceFlags<'a> {
+    /// The first word, or the part before the slash of `KIND/NAME`.
     pub kind: Option<&'a str>,
+    /// The second word, or the part after the slash.
     pub name: Option<&'a str>,
+    /// The value of `-l` or `--selector`.
     pub selector: Option<&'a str>,
+    /// The value of `-n` or `--namespace`.
     pub namespace: Option<&'a str>,
 }
 
 impl<'a> ResourceFlags<'a> {
+    /// Parses flags as kubectl spells them. The error says what is unsupported or missing.
     pub fn parse(flags: &'a [String]) -> Result<Self, String> {
         let (mut parsed, mut words, mut flags) =
             (Self::default(), Vec::new(), flags.iter().map(String::as_str));

@@ -10,6 +10,7 @@ const EXEMPT: &str = "gaggle.dev/privileged-services";
 /// Only root can listen on a lower port of a desktop.
 pub const MIN_UNPRIVILEGED_PORT: u16 = 1024;
 
+/// Refuses `externalIPs` and LoadBalancer ports below 1024 where a policy applies. The error is the message for the user.
 pub fn check_service(store: &Store, service: &Service) -> Result<(), String> {
     let namespace =
         store.get(&Key::of::<Namespace>("", service.metadata.namespace.clone().unwrap_or_default()));

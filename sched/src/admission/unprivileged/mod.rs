@@ -26,12 +26,14 @@ pub const PRIVATE_LABEL: &str = "gaggle.dev/private";
 
 /// Why a pod needs the administrator.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum Refusal {
     #[error(
         "only the administrator may {}. To allow that, an administrator runs `sudo gaggle allow-mount {}`",
         .0.action(), quote(&.0.to_string())
     )]
     Mount(Mount),
+    /// The volume's path or server is not valid.
     #[error("{0}")]
     InvalidMount(MountError),
     #[error(

@@ -21,6 +21,7 @@ pub struct Mount {
     server: Option<String>,
     /// The names from the root on.
     path: Vec<String>,
+    /// Whether it has the suffix `:rw`; otherwise it is read-only.
     pub is_writable: bool,
 }
 

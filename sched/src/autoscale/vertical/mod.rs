@@ -94,6 +94,7 @@ impl History {
         }
     }
 
+    /// A recommendation for each container that has one, from the usage recorded so far. `clock` is monotonic time.
     pub fn recommend(&self, autoscaler: &Autoscaler, clock: Duration) -> Recommendations {
         let all = self.0.iter().filter_map(|(name, seen)| seen.recommend(name, autoscaler, clock));
         Recommendations { container_recommendations: all.collect() }
@@ -159,6 +160,7 @@ impl Seen {
 pub enum Update {
     /// Resize it to this. If that is refused, [`recreate`] it.
     InPlace(Box<Pod>),
+    /// Evict it, so that its replacement starts with the recommended resources.
     Recreate,
 }
 

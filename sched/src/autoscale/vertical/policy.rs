@@ -11,15 +11,18 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
+/// The resource of VerticalPodAutoscalers.
 pub const AUTOSCALERS: Resource = Resource::fixed("verticalpodautoscalers.autoscaling.k8s.io");
 pub(super) const RESOURCES: [&str; 2] = ["cpu", "memory"];
 
 pub(super) type Quantities = BTreeMap<String, Quantity>;
 
+/// The fields of a VerticalPodAutoscaler that gaggle reads.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Autoscaler {
     pub(crate) spec: Spec,
+    /// The stored status, with the last published recommendation.
     pub status: Status,
 }
 
@@ -81,9 +84,11 @@ pub struct Status {
     pub recommendation: Recommendations,
 }
 
+/// A VerticalPodAutoscaler's `status.recommendation`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Recommendations {
+    /// At most one entry per container name.
     pub container_recommendations: Vec<Recommendation>,
 }
 

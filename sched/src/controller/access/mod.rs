@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 const NAME: &str = "clusterrole-aggregation-controller";
 
+/// Maintains the built-in RBAC roles, and the rules of aggregated ClusterRoles.
 pub struct AccessController;
 
 /// What is always there is one thing to reconcile: it may not exist yet.

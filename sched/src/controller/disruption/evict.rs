@@ -9,6 +9,7 @@ use serde_json::json;
 
 /// Why a pod may not be evicted, in Kubernetes' words.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum Blocked {
     #[error("The disruption budget {budget} needs {needed} healthy pods and has {healthy} currently")]
     Spent { budget: String, needed: i32, healthy: i32 },

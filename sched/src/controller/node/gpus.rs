@@ -6,7 +6,9 @@ use super::object::reported_labels;
 use k8s_openapi::api::core::v1::Node;
 use serde_json::{Value, json};
 
+/// The extended resource by which containers request GPUs.
 pub const GPU_RESOURCE: &str = "nvidia.com/gpu";
+/// The node label with the number of its GPUs.
 pub const GPU_COUNT_LABEL: &str = "gaggle.dev/nvidia-gpus";
 
 /// Puts the reported number into the capacity. A capacity that a user set on a node without GPUs stays.

@@ -12,10 +12,12 @@ pub const GUEST_LABEL: &str = "gaggle.dev/guest";
 /// How long the Node of an absent guest stays.
 pub(super) const FORGET_AFTER: Duration = Duration::from_mins(30);
 
+/// Whether these node labels mark a guest.
 pub fn has_guest_label(labels: &BTreeMap<String, String>) -> bool {
     labels.get(GUEST_LABEL).is_some_and(|value| value == "true")
 }
 
+/// Whether the Node is labelled as a guest.
 pub fn is_guest(node: &Object) -> bool {
     node.label(GUEST_LABEL) == Some("true")
 }

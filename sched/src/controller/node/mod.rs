@@ -64,9 +64,11 @@ const NAME_LENGTH_LIMIT: usize = 253;
 /// What membership knows of one desktop.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeReport {
+    /// The Node name that it claims. Several peers may claim the same one.
     pub name: String,
     /// The peer's id: a name may change hands, an id never does.
     pub peer: String,
+    /// Whether the failure detector considers it alive.
     pub alive: bool,
     /// How long it has been alive, or dead.
     pub since: Duration,
@@ -76,21 +78,29 @@ pub struct NodeReport {
     pub ready: bool,
     /// Why it cannot, for people; empty if it can.
     pub problem: String,
+    /// Its IP addresses, as text.
     pub addresses: Vec<String>,
+    /// The labels that it reports for its Node.
     pub labels: BTreeMap<String, String>,
+    /// The CPU that pods may use, in millicores.
     pub cpu_millis: u64,
+    /// The memory that pods may use.
     pub memory_bytes: u64,
     /// The size of the file system that pods write to; `None`: the desktop does not say.
     pub storage_bytes: Option<u64>,
     /// How many pods it takes.
     pub pods: u32,
+    /// For `nodeInfo.kernelVersion`.
     pub kernel: String,
+    /// For `nodeInfo.osImage`.
     pub os_image: String,
     /// As Kubernetes writes it: `amd64`.
     pub arch: String,
     /// The container engine and its version: `docker://28.0.1`.
     pub engine: String,
+    /// The version of gaggle that it runs.
     pub version: String,
+    /// The TCP port of its API server.
     pub api_port: u16,
 }
 

@@ -16,6 +16,7 @@ use std::time::Duration;
 pub const SHARING_LABEL: &str = "gaggle.dev/sharing";
 /// The labels of a node that is short of memory or disk. The value says which memory or disk.
 pub const MEMORY_PRESSURE_LABEL: &str = "gaggle.dev/memory-pressure";
+/// As [`MEMORY_PRESSURE_LABEL`], for disk space.
 pub const DISK_PRESSURE_LABEL: &str = "gaggle.dev/disk-pressure";
 pub(super) const SHARING: &str = "Sharing";
 /// How long frozen pods wait at least for the owner to leave again.
@@ -28,12 +29,18 @@ const LEAST_STAY: Duration = Duration::from_secs(60);
 /// Whether a node runs pods now, and why.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sharing {
+    /// Runs pods unconditionally.
     #[default]
     Always,
+    /// Runs pods, because its owner is away.
     OwnerAway,
+    /// Runs pods, because the time is within its `--share` hours.
     InHours,
+    /// Runs no pods, because its owner is using it.
     OwnerPresent,
+    /// Runs no pods, because the time is outside its `--share` hours.
     OutsideHours,
+    /// Runs no pods, because a user paused it. `gaggle resume` ends that.
     Paused,
 }
 
@@ -43,6 +50,7 @@ impl Sharing {
         all.into_iter().find(|sharing| sharing.reason() == reason)
     }
 
+    /// Whether the node is shared with the cluster in this state.
     pub fn runs_pods(self) -> bool {
         matches!(self, Self::Always | Self::OwnerAway | Self::InHours)
     }

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 /// Why following ended. Except for [`FollowError::Superseded`], try another voter.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum FollowError {
     /// This node votes itself now, or follows on another stream: the view has another writer.
     #[error("the local replica has another writer")]

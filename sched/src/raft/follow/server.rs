@@ -20,7 +20,9 @@ use tokio::time::Instant;
 /// be further has something that was never committed, and gets the state anew.
 const AHEAD_LIMIT: Duration = Duration::from_secs(3);
 
+/// Why a voter stopped serving a replication stream.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum ServeError {
     #[error("the replication stream broke")]
     Stream(#[from] io::Error),

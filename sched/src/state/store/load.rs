@@ -60,6 +60,7 @@ impl Store {
         self.set(&key, Some(Arc::new(Object::new(revision, value)).compact()));
     }
 
+    /// A store with the snapshot's content, and without history or lineage.
     pub fn from_snapshot(snapshot: super::Snapshot) -> Self {
         let super::Snapshot { revision, objects: listed, adopted, ordered, term, gaps } = snapshot;
         let mut objects = Self::default();

@@ -51,6 +51,7 @@ impl<'a> Env<'a> {
         Self { lookup: Box::new(lookup), now, spent, limit: (spent.get() + MAX_COST).min(4 * MAX_COST) }
     }
 
+    /// Evaluates an expression, given without `{{=` and `}}`, to JSON.
     pub fn evaluate(&self, source: &str) -> Result<Value, String> {
         self.run(source, lexer::tokens, value::Value::into_json)
     }

@@ -14,6 +14,7 @@ pub(crate) fn tags(text: &str) -> impl Iterator<Item = &str> {
 }
 
 impl Env<'_> {
+    /// The text with its tags substituted. An unknown tag stays as it is, unless it is an expression or has a required prefix.
     pub fn render(&self, text: &str) -> Result<String, String> {
         self.charge(text.len())?;
         let mut rendered = String::new();

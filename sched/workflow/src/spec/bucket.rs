@@ -39,19 +39,23 @@ schema! {
     }
 }
 
+/// An artifact's place in a bucket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[expect(missing_docs, reason = "Argo's `s3` and `gcs` fields")]
 pub enum Location {
     S3(S3),
     Gcs(Gcs),
 }
 
 impl Location {
+    /// The bucket's name; `None` if the manifest gives none.
     pub fn bucket(&self) -> Option<&str> {
         let (Self::S3(S3 { bucket, .. }) | Self::Gcs(Gcs { bucket, .. })) = self;
         bucket.as_deref()
     }
 
+    /// The object's key in the bucket; empty if the manifest gives none.
     pub fn key(&self) -> &str {
         let (Self::S3(S3 { key, .. }) | Self::Gcs(Gcs { key, .. })) = self;
         key.as_deref().unwrap_or_default()

@@ -39,7 +39,9 @@ schema! {
     }
 }
 
+/// A gauge's `operation`: how a new value changes it.
 #[derive(Clone, Copy, Deserialize)]
+#[expect(missing_docs, reason = "Argo's values, name for name")]
 pub enum GaugeOperation {
     Set,
     Add,

@@ -39,7 +39,9 @@ use serde_json::Value;
 /// A field of a manifest, and what is wrong with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Invalid {
+    /// The field's path in the manifest.
     pub field: String,
+    /// What is wrong, for the user.
     pub message: String,
 }
 

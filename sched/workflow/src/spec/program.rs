@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Identifies a template within a [`Program`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TemplateId {
     /// Empty for the workflow's own templates, otherwise `namespaced/NAME` or `cluster/NAME`.
@@ -41,6 +42,7 @@ fn scope(name: &str, is_cluster: bool) -> String {
 /// The JSON that a [`Program`] is compiled from.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Source {
+    /// The workflow's spec, merged with that of its `workflowTemplateRef`.
     pub spec: Value,
     /// The templates of each WorkflowTemplate and ClusterWorkflowTemplate in use, by scope.
     pub libraries: BTreeMap<String, Value>,
@@ -124,11 +126,14 @@ pub(crate) fn overlay(base: Value, top: &Value) -> Value {
     }
 }
 
+/// A decoded workflow spec with all the templates that it can call. It is stored as its [`Source`].
 #[derive(Deserialize)]
 #[serde(try_from = "Source")]
 pub struct Program {
     pub(crate) spec: Spec,
+    /// The JSON that it was compiled from.
     pub source: Source,
+    /// The decoded templates, including inline ones.
     pub templates: BTreeMap<TemplateId, Template>,
 }
 

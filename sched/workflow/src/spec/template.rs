@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+/// A JSON object that is not decoded further, such as a container.
 pub type Object = serde_json::Map<String, Value>;
 
 /// The fields of which a template has exactly one.
@@ -291,14 +292,18 @@ schema! {
     }
 }
 
+/// `artifactGC.strategy`: when output artifacts are deleted.
 #[derive(Clone, Copy, PartialEq, Deserialize)]
+#[expect(missing_docs, reason = "Argo's values, name for name")]
 pub enum ArtifactGcStrategy {
     OnWorkflowCompletion,
     OnWorkflowDeletion,
     Never,
 }
 
+/// `retryStrategy.retryPolicy`: which outcomes are retried.
 #[derive(Clone, Copy, Deserialize)]
+#[expect(missing_docs, reason = "Argo's values, name for name")]
 pub enum RetryPolicy {
     Always,
     OnFailure,
@@ -307,10 +312,12 @@ pub enum RetryPolicy {
 }
 
 impl Template {
+    /// Whether it is a `steps` or `dag` template.
     pub fn is_group(&self) -> bool {
         self.steps.is_some() || self.dag.is_some()
     }
 
+    /// Whether it runs as a pod: a `container`, `script` or `containerSet` template.
     pub fn is_pod(&self) -> bool {
         self.container.is_some() || self.script.is_some() || self.container_set.is_some()
     }
@@ -336,6 +343,7 @@ impl Template {
 }
 
 impl Task {
+    /// Whether it has `withItems`, `withParam` or `withSequence`.
     pub fn is_loop(&self) -> bool {
         self.with_items.is_some() || self.with_param.is_some() || self.with_sequence.is_some()
     }
@@ -348,16 +356,19 @@ impl Task {
 }
 
 impl Arguments {
+    /// The first parameter of this name.
     pub fn parameter(&self, name: &str) -> Option<&Parameter> {
         self.parameters.iter().find(|parameter| parameter.name == name)
     }
 
+    /// The first artifact of this name.
     pub fn artifact(&self, name: &str) -> Option<&Artifact> {
         self.artifacts.iter().find(|artifact| artifact.name == name)
     }
 }
 
 impl Parameter {
+    /// Whether it has a `value`, `default` or `valueFrom` of its own.
     pub fn has_value(&self) -> bool {
         self.value.is_some() || self.default.is_some() || self.value_from.is_some()
     }

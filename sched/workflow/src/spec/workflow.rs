@@ -108,13 +108,17 @@ schema! {
     }
 }
 
+/// `spec.shutdown`: how a user ends a workflow. Only `Stop` runs the exit handlers.
 #[derive(Clone, Copy, Deserialize)]
+#[expect(missing_docs, reason = "Argo's values, name for name")]
 pub enum Shutdown {
     Stop,
     Terminate,
 }
 
+/// `podGC.strategy`: when a workflow's pods are deleted.
 #[derive(Clone, Copy, Deserialize)]
+#[expect(missing_docs, reason = "Argo's values, name for name")]
 pub enum PodGcStrategy {
     OnPodCompletion,
     OnPodSuccess,
@@ -122,13 +126,17 @@ pub enum PodGcStrategy {
     OnWorkflowSuccess,
 }
 
+/// `volumeClaimGC.strategy`: when the claims from `volumeClaimTemplates` are deleted.
 #[derive(Clone, Copy, PartialEq, Deserialize)]
+#[expect(missing_docs, reason = "Argo's values, name for name")]
 pub enum ClaimGcStrategy {
     OnWorkflowCompletion,
     OnWorkflowSuccess,
 }
 
+/// A CronWorkflow's `concurrencyPolicy`: what happens if a run is due while another is active.
 #[derive(Clone, Copy, PartialEq, Deserialize)]
+#[expect(missing_docs, reason = "Argo's values, name for name")]
 pub enum Concurrency {
     Allow,
     Forbid,

@@ -37,6 +37,7 @@ pub struct Validation<'a> {
 }
 
 impl<'a> Validation<'a> {
+    /// Gathers from the store the templates that `object` refers to. A failure is reported by the later checks.
     pub fn new(store: &Store, object: &'a Value) -> Self {
         let (usage, spec) = match text(&object["kind"]) {
             "Workflow" => (Usage::Run, &object["spec"]),
