@@ -68,6 +68,7 @@ impl Heard {
         !self.ever || (identities && !self.confirmed && !self.is_over(now_ms))
     }
 
+    /// What fencing permits for a pod at `now_ms`. `single` says whether it is an at-most-once pod.
     pub fn may(&self, single: bool, now_ms: u64) -> May {
         if !single {
             let patient = now_ms.saturating_sub(self.started_ms) < START_PATIENCE.as_millis() as u64;

@@ -10,7 +10,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+/// The container label that names the owning cluster.
 pub const CLUSTER: &str = "gaggle.dev/cluster";
+/// The container label that names the owning node.
 pub const NODE: &str = "gaggle.dev/node";
 pub(crate) const POD_UID: &str = "gaggle.dev/pod-uid";
 pub(crate) const POD_NAMESPACE: &str = "gaggle.dev/pod-namespace";
@@ -19,6 +21,7 @@ pub(crate) const CONTAINER: &str = "gaggle.dev/container";
 pub(crate) const RESTART_COUNT: &str = "gaggle.dev/restart-count";
 pub(crate) const SPEC_HASH: &str = "gaggle.dev/spec-hash";
 pub(crate) const MESSAGE_POLICY: &str = "gaggle.dev/message-policy";
+/// The container label that lists the pod's memory volumes, separated by commas.
 pub const VOLUMES: &str = "gaggle.dev/volumes";
 /// On sandboxes for the pod network: the names of their address in `/etc/hosts`.
 pub(crate) const HOST_NAMES: &str = "gaggle.dev/host-names";
@@ -58,7 +61,9 @@ pub fn attempt_of(pod: &Pod) -> Attempt {
     annotation.and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
+/// Identifies a pod. The uid tells it from an earlier pod of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(missing_docs, reason = "named as in Kubernetes' ObjectMeta")]
 pub struct PodId {
     pub namespace: String,
     pub name: String,
@@ -66,6 +71,7 @@ pub struct PodId {
 }
 
 impl PodId {
+    /// Reads the pod's metadata. A missing field is empty.
     pub fn of(pod: &Pod) -> Self {
         let metadata = &pod.metadata;
         Self {
@@ -81,6 +87,7 @@ impl PodId {
 pub enum Role {
     /// Holds the network and IPC namespaces.
     Sandbox,
+    /// The container of the pod's spec that has this name.
     Container(String),
 }
 
@@ -101,10 +108,13 @@ impl Role {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Observed {
     pub(crate) id: String,
+    /// The pod that its labels name.
     pub pod: PodId,
+    /// The sandbox, or which of the pod's containers it is.
     pub role: Role,
     /// 0 for the first of its role in the pod, then 1 more each.
     pub restart_count: u32,
+    /// The fencing token of the binding that it was created for.
     pub attempt: Attempt,
     /// Of the container's spec; empty for a sandbox.
     pub(crate) spec_hash: String,
@@ -115,13 +125,16 @@ pub struct Observed {
     pub(crate) logs_as_message: bool,
     /// Belongs to an at-most-once pod.
     pub single: bool,
+    /// As the engine last reported it.
     pub state: RunState,
+    /// Its own addresses; empty when it shares another's network or does not run.
     pub ips: Vec<String>,
     /// The termination message.
     pub(crate) message: String,
 }
 
 impl Observed {
+    /// Whether it has started and not exited.
     pub fn is_running(&self) -> bool {
         matches!(self.state, RunState::Running { .. })
     }
@@ -130,7 +143,9 @@ impl Observed {
 /// The cluster and node whose containers the agent manages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
+    /// The value of the label [`CLUSTER`].
     pub cluster: String,
+    /// The value of the label [`NODE`].
     pub node: String,
 }
 

@@ -71,6 +71,7 @@ const NOTES_WAITING: usize = 1024;
 /// How long a pod may take to accept a connection to one of its ports.
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 
+/// The settings that a node's agent starts with.
 #[derive(Clone, Debug)]
 pub struct AgentConfig {
     /// Pods with this `spec.nodeName` are run.
@@ -103,14 +104,19 @@ const LOOKING: &str = "looking for Docker";
 /// The state of this node's engine.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EngineState {
+    /// The engine's release, such as `27.3.1`.
     pub version: String,
     /// Why it cannot be used now; `None` if it can.
     pub problem: Option<String>,
+    /// The number of logical CPUs.
     pub cpus: u32,
+    /// What pods may use: their cap, or else all of the machine's.
     pub memory_bytes: u64,
     /// Size of the file system that its containers write to, if known.
     pub storage_bytes: Option<u64>,
+    /// The operating system, as the engine names it.
     pub os: String,
+    /// The kernel's release.
     pub kernel: String,
     /// As `uname -m` spells it.
     pub arch: String,
@@ -319,6 +325,7 @@ impl Agent {
         }
     }
 
+    /// Subscribes to the state of the container engine.
     pub fn engine(&self) -> watch::Receiver<EngineState> {
         self.engine_state.clone()
     }

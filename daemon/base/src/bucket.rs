@@ -35,12 +35,15 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// They take about two seconds. Workflows and backups wait longer, with [`web::through_outages`].
 const RETRIES: usize = 8;
 
+/// A client for one bucket.
 pub struct Bucket(Arc<dyn ObjectStore>);
 
 /// What a listing says of an object.
 #[derive(Clone, Debug)]
 pub struct Object {
+    /// The object's name in the bucket.
     pub key: String,
+    /// In bytes.
     pub size: u64,
     /// By the server's clock.
     pub modified: SystemTime,

@@ -3,20 +3,26 @@
 use gaggle_sched::state::{Adopted, Key};
 use serde_json::Value;
 
+/// A failure to store an object's desired state on this node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot store {key}: {why}")]
 pub struct DocumentError {
+    /// The object that was written.
     pub key: Key,
+    /// The error and its causes, as text.
     pub why: String,
+    /// Tells whether a retry may succeed.
     pub kind: Trouble,
 }
 
+/// The cause of a [`DocumentError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
     /// The disk refuses it: it is full or read-only, and may have room later.
     Disk,
     /// This desktop does not have the document that the object was made from; it is on its way.
     Behind,
+    /// Any other failure.
     Other,
 }
 

@@ -10,5 +10,6 @@ pub const HOME: &str = "/gaggle/v1/home";
 /// A user's default namespace.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Home {
+    /// In the query, the kubeconfig's namespace; in the answer, the one to use.
     pub namespace: String,
 }

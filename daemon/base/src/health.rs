@@ -11,9 +11,11 @@ pub const NO_LEADER: &str = "most nodes are connected, but the cluster has no le
 /// minute, and the leader evicts them within half of one.
 pub const WAIT_FOR_ROOM: Duration = Duration::from_secs(120);
 
+/// A report on the replication and the free space of the cluster's stored data.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Health {
+    /// The shared volumes.
     pub volumes: Vec<VolumeHealth>,
     /// The stored logs of finished pods.
     pub logs: VolumeHealth,
@@ -23,6 +25,7 @@ pub struct Health {
     pub fullness: Fullness,
 }
 
+/// A volume's size, and how much of its data lacks copies.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VolumeHealth {
@@ -30,7 +33,9 @@ pub struct VolumeHealth {
     pub volume: String,
     /// `namespace/name`; empty without a claim.
     pub claim: String,
+    /// The total size of its files, not counting copies.
     pub bytes: u64,
+    /// The number of its files.
     pub files: u64,
     /// Data that exactly one reachable node holds.
     pub single_copy_bytes: u64,
@@ -43,7 +48,9 @@ pub struct VolumeHealth {
 /// How much of a limit is used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gauge {
+    /// In the unit of `limit`, which it can exceed.
     pub used: u64,
+    /// In bytes or as a count, depending on what is measured.
     pub limit: u64,
 }
 
@@ -56,10 +63,12 @@ impl Gauge {
         (u128::from(self.used) * 100).checked_div(self.limit.into()).map_or(100, |percent| percent as u64)
     }
 
+    /// What is left; 0 once the limit is reached or exceeded.
     pub fn free(self) -> u64 {
         self.limit.saturating_sub(self.used)
     }
 
+    /// Whether at least [`Self::CROWDED_PERCENT`] of the limit is used.
     pub fn is_crowded(self) -> bool {
         self.percent() >= Self::CROWDED_PERCENT
     }
@@ -71,7 +80,9 @@ impl Gauge {
 pub struct Fullness {
     /// The disks of the nodes that are on, in bytes of files. `None` if one of them did not say.
     pub bytes: Option<Gauge>,
+    /// The number of files in all volumes.
     pub files: Gauge,
+    /// The number of pieces that hold their contents.
     pub pieces: Gauge,
     /// The bytes of one volume, if it was asked about.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -18,6 +18,7 @@ pub const IDLE_AFTER_END: Duration = Duration::from_mins(5);
 pub struct Moves(Arc<AtomicU64>);
 
 impl Moves {
+    /// Records traffic, which makes the connection count as active.
     pub fn note(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
@@ -34,7 +35,9 @@ impl Moves {
 
 /// A connection that notes what moves on it.
 pub struct Noted<C> {
+    /// Reads and writes go to this connection.
     pub connection: C,
+    /// Counts its traffic.
     pub moves: Moves,
 }
 

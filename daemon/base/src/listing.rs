@@ -15,9 +15,13 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 pub struct Entry {
     /// Relative to the listed path, which itself comes first with an empty one. See [`escape`].
     pub path: String,
+    /// The file type.
     pub kind: Kind,
+    /// In bytes.
     pub size: u64,
+    /// The Unix permission bits.
     pub mode: u16,
+    /// The modification time, in nanoseconds since 1970.
     pub mtime_ns: i64,
     /// The escaped target of a symbolic link.
     pub target: Option<String>,
@@ -28,14 +32,19 @@ pub struct Entry {
 /// An [`Entry`] with its owner and its copies.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Listed {
+    /// The fields of a plain listing.
     #[serde(flatten)]
     pub entry: Entry,
+    /// What a detailed listing adds.
     pub details: Details,
 }
 
+/// A file's owner, hard links and copies.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Details {
+    /// The owner's user id.
     pub uid: u32,
+    /// The owner's group id.
     pub gid: u32,
     /// The inode number of a file that has several names.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -48,10 +57,12 @@ pub struct Details {
     pub holders: BTreeSet<String>,
 }
 
+/// How far a file is short of copies on reachable nodes, and what would help.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shortage {
     /// The copies of the piece that has the fewest.
     pub copies: usize,
+    /// The copies that each piece should have.
     pub wanted: usize,
     /// Unreachable nodes that hold missing copies.
     pub switch_on: BTreeSet<String>,
@@ -68,14 +79,18 @@ pub struct Kept {
     pub volume: String,
     /// When it was taken, or deleted.
     pub time_ns: i64,
+    /// The volume's capacity, in bytes.
     pub capacity: u64,
+    /// The total size of its files.
     pub bytes: u64,
+    /// The number of its files.
     pub files: u64,
 }
 
 /// A line in the list of deleted volumes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Deleted {
+    /// The deleted claim's name, and the volume's size.
     #[serde(flatten)]
     pub kept: Kept,
     /// `None` for a shared volume.
@@ -86,7 +101,9 @@ pub struct Deleted {
 /// What a claim must ask for to get a deleted local volume back.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LocalVolume {
+    /// The name of the StorageClass.
     pub class: String,
+    /// As in the claim's `spec.accessModes`.
     pub access_modes: Vec<String>,
 }
 
@@ -95,6 +112,7 @@ pub fn escape(path: &[u8]) -> String {
     percent_encode(path, ESCAPED).to_string()
 }
 
+/// The inverse of [`escape`].
 pub fn unescape(path: &str) -> Vec<u8> {
     percent_decode_str(path).collect()
 }
@@ -111,6 +129,7 @@ pub fn parse_path(path: &str) -> Result<Vec<Name>, Error> {
 }
 
 impl Entry {
+    /// Describes `inode`, found at `path` below the listed directory.
     pub fn of(path: &[Name], inode: &Inode) -> Self {
         let hash = |extent: &Extent| match extent {
             Extent::Inline(bytes) => Some(blake3::hash(bytes).to_string()),

@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio::sync::watch;
 
+/// The DNS suffix of Services and pods.
 pub const CLUSTER_DOMAIN: &str = "cluster.local";
 /// Pods' nameserver. Each node answers for its own pods.
 pub const DNS_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
@@ -22,6 +23,7 @@ pub fn in_subnet(subnet: Ipv4Addr, address: Ipv4Addr) -> bool {
     subnet.octets()[..3] == address.octets()[..3]
 }
 
+/// The pod network on this node, as the agent uses it.
 #[async_trait::async_trait]
 pub trait PodNetwork: Send + Sync + 'static {
     /// The first address of this node's /24; `None` while new pods must use Docker's bridge.
@@ -30,6 +32,7 @@ pub trait PodNetwork: Send + Sync + 'static {
     /// Holds a free address until [`Self::release`]. An attached address stays taken while its namespace exists.
     fn reserve(&self) -> io::Result<Ipv4Addr>;
 
+    /// Ends a reservation made by [`Self::reserve`].
     fn release(&self, address: Ipv4Addr);
 
     /// Connects a pod's network namespace, unless it is connected. The pod's policies apply on return.
@@ -47,8 +50,11 @@ pub trait PodNetwork: Send + Sync + 'static {
 /// The contents of a `resolv.conf`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resolver {
+    /// From the `nameserver` lines, in order.
     pub nameservers: Vec<IpAddr>,
+    /// From the last `search` or `domain` line.
     pub searches: Vec<String>,
+    /// The words of all `options` lines, such as `ndots:5`.
     pub options: Vec<String>,
 }
 
@@ -58,6 +64,7 @@ impl Resolver {
         Self::read("/etc/resolv.conf")
     }
 
+    /// Parses the file. An unreadable one counts as empty.
     pub fn read(path: &str) -> Self {
         let mut resolver = Self::default();
         for line in std::fs::read_to_string(path).unwrap_or_default().lines() {

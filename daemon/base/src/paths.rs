@@ -16,12 +16,16 @@ pub fn admin_kubeconfig(data_dir: &Path) -> PathBuf {
 
 /// What decides a user's default data directory.
 pub struct Account {
+    /// `$HOME`; `None` if it is unset or empty.
     pub home: Option<PathBuf>,
+    /// `$XDG_DATA_HOME`; `None` unless it is an absolute path.
     pub xdg_data_home: Option<PathBuf>,
+    /// Whether the effective user is root.
     pub root: bool,
 }
 
 impl Account {
+    /// Reads this process's environment and user.
     pub fn current() -> Self {
         let directory = |variable| std::env::var_os(variable).filter(|v| !v.is_empty()).map(PathBuf::from);
         Self {

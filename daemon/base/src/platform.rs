@@ -26,6 +26,7 @@ pub fn to_bytes(path: &(impl AsRef<Path> + ?Sized)) -> Cow<'_, [u8]> {
     if cfg!(windows) { windows::decode(bytes).into() } else { bytes.into() }
 }
 
+/// Whether the effective user is root. Always false on Windows.
 pub fn is_root() -> bool {
     cfg_select! {
         unix => { nix::unistd::geteuid().is_root() }

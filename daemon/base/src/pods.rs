@@ -19,6 +19,7 @@ pub const PIECES_WAITING: usize = 8;
 /// Which part of a container's log is asked for; the fields are the query parameters of the Kubernetes
 /// `pods/{name}/log` request.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "mirrors Kubernetes' PodLogOptions")]
 pub struct LogOptions {
     /// Empty: the only container, or the first.
     pub container: String,
@@ -35,6 +36,7 @@ pub struct LogOptions {
 
 /// One pod, named so that a new pod of the same name is not taken for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "named as in Kubernetes' ObjectMeta")]
 pub struct PodRef {
     pub namespace: String,
     pub name: String,
@@ -49,6 +51,7 @@ pub enum StreamError {
     /// The request cannot be met as things are (container not started, unknown container): 400.
     #[error("{0}")]
     BadRequest(String),
+    /// The pod or what was asked of it does not exist: 404.
     #[error("{0}")]
     NotFound(String),
     /// The desktop or its Docker cannot be reached: 503.
@@ -58,6 +61,7 @@ pub enum StreamError {
 
 /// Which streams of a process are wanted, and whether they are a terminal's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "named as in Kubernetes' PodExecOptions")]
 pub struct Stdio {
     pub stdin: bool,
     pub stdout: bool,
@@ -68,14 +72,17 @@ pub struct Stdio {
 /// Which process of a pod a client wants to talk with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessOptions {
+    /// The container's name in the pod's spec.
     pub container: String,
     /// `None`: the container's own process.
     pub command: Option<Vec<String>>,
+    /// The streams to connect.
     pub stdio: Stdio,
 }
 
 /// The size of a terminal, in characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "mirrors Kubernetes' TerminalSize")]
 pub struct TerminalSize {
     pub width: u16,
     pub height: u16,
@@ -84,15 +91,20 @@ pub struct TerminalSize {
 /// What a process is given.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
+    /// Bytes for its standard input.
     Stdin(Vec<u8>),
+    /// Closes its standard input.
     EndOfStdin,
+    /// The client's terminal has this size now.
     Resize(TerminalSize),
 }
 
 /// What comes from a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
+    /// Bytes from its standard output.
     Stdout(Vec<u8>),
+    /// Bytes from its standard error.
     Stderr(Vec<u8>),
     /// The last.
     Ended(Ended),
@@ -110,7 +122,9 @@ pub enum Ended {
 /// A conversation with a process. Whoever drops `input` has hung up.
 #[derive(Debug)]
 pub struct Process {
+    /// Carries standard input and terminal sizes to the process.
     pub input: mpsc::Sender<Input>,
+    /// Yields its output, and then how it ended.
     pub output: mpsc::Receiver<Output>,
 }
 
@@ -136,6 +150,7 @@ pub enum Reach {
 pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
+/// Bytes in chunks of any size.
 pub type ByteStream = BoxStream<'static, Result<Vec<u8>, std::io::Error>>;
 
 /// The images in this node's Docker.
@@ -151,8 +166,11 @@ pub trait LocalImages: Send + Sync + 'static {
 /// Streams of pods, wherever they run.
 #[async_trait::async_trait]
 pub trait PodStreams: Send + Sync + 'static {
+    /// A container's log, as for `kubectl logs`.
     async fn logs(&self, pod: &PodRef, options: &LogOptions) -> Result<ByteStream, StreamError>;
+    /// Runs a command in a container, or attaches to the container's own process.
     async fn process(&self, pod: &PodRef, options: &ProcessOptions) -> Result<Process, StreamError>;
+    /// Opens a TCP connection to a port of the pod.
     async fn port(&self, pod: &PodRef, port: u16, reach: Reach) -> Result<Box<dyn Connection>, StreamError>;
 }
 

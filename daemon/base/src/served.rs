@@ -28,9 +28,13 @@ pub struct Version(pub [u8; 16]);
 pub struct Attributes {
     /// A directory has neither a size nor a version.
     pub is_directory: bool,
+    /// Whether pods may run the file as a program.
     pub is_executable: bool,
+    /// In bytes.
     pub size: u64,
+    /// The modification time, in nanoseconds since 1970.
     pub mtime_ns: i64,
+    /// Reads must name it, and fail once the file has changed.
     pub version: Version,
 }
 
@@ -70,6 +74,7 @@ impl std::fmt::Debug for Mailbox {
 
 /// Paths are relative to the volume's root, which has the empty path.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "each variant's comment explains its fields")]
 pub enum Request {
     /// Answered with [`Reply::Attributes`].
     Stat { path: ByteBuf },
@@ -84,8 +89,11 @@ pub enum Request {
 /// What a request asked for.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
+    /// Those of the requested path.
     Attributes(Attributes),
+    /// One page of a directory: names with their attributes.
     Entries(Vec<(ByteBuf, Attributes)>),
+    /// The requested range of a file.
     Bytes(ByteBuf),
     /// Whether the descriptor is in the mailbox.
     Sent(bool),
@@ -93,6 +101,7 @@ pub enum Reply {
 
 /// Why a request has no reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum Failure {
     #[error("no such file or directory")]
     NotFound,

@@ -21,13 +21,16 @@ pub enum DrainError {
 /// Why a workflow's input or output could not be read or stored.
 #[derive(Debug, thiserror::Error)]
 pub enum ArtifactError {
+    /// The artifact does not exist.
     #[error("not found")]
     NotFound,
+    /// This node runs without a blob store.
     #[error("this node has no blob store")]
     NoStorage,
     /// A later attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
+    /// A failure that is not expected to pass.
     #[error("{0}")]
     Failed(String),
 }

@@ -16,6 +16,7 @@ pub fn room(dir: &Path) -> io::Result<u64> {
     Ok((fs4::available_space(dir)? / 10 * 9).min(MAX_BYTES))
 }
 
+/// The error for contents that exceed the free disk space, or the limit on bytes or files.
 pub fn too_large() -> io::Error {
     io::Error::other(format!(
         "it exceeds the free disk space, {} GiB or {MAX_ENTRIES} files",

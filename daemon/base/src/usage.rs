@@ -16,13 +16,18 @@ pub struct Usage {
     pub memory_bytes: u64,
 }
 
+/// One running container's measurement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerUsage {
+    /// The pod's namespace.
     pub namespace: String,
+    /// The pod's name.
     pub pod: String,
     /// The pod's.
     pub uid: String,
+    /// The container's name in the pod's spec.
     pub container: String,
+    /// Its CPU and memory use.
     pub usage: Usage,
 }
 
@@ -33,6 +38,7 @@ pub struct Measured {
     pub at: Timestamp,
     /// Over which time CPUs were measured.
     pub window_ms: u64,
+    /// The use of the node as a whole.
     pub node: Usage,
     /// Of the containers that run.
     pub containers: Vec<ContainerUsage>,

@@ -41,6 +41,7 @@ pub enum Error {
     /// A later attempt may succeed.
     #[error("{0}")]
     Unavailable(String),
+    /// A failure that is not expected to pass.
     #[error("{0}")]
     Failed(String),
 }
@@ -98,6 +99,7 @@ struct Connections {
 }
 
 impl Client {
+    /// A client that uses the environment's proxies and refuses workflows the loopback.
     pub fn new(origin: Origin) -> Self {
         let proxies = Matcher::from_env().into();
         Self {

@@ -63,6 +63,7 @@ pub fn explain(error: kube::Error) -> anyhow::Error {
 )]
 pub struct NoDaemon(PathBuf);
 
+/// A WebSocket to the API.
 pub type Socket = WebSocketStream<TokioIo<Upgraded>>;
 
 type Transport = BoxCloneSyncService<Request<Body>, Response<hyper::body::Incoming>, BoxError>;
@@ -133,6 +134,7 @@ impl Connection {
         &self.namespace
     }
 
+    /// The API server's URL, without a trailing slash.
     pub fn address(&self) -> &str {
         &self.address
     }
@@ -285,6 +287,7 @@ impl Connection {
     }
 }
 
+/// The media type of JSON bodies.
 pub const JSON: &str = "application/json";
 
 /// Something listens there but cannot prove to be our daemon: another error than nobody listening.

@@ -84,6 +84,7 @@ pub struct Tally {
 }
 
 impl Tally {
+    /// Returns the value, or records the failure and prints the error unless it was already reported.
     pub fn note<T>(&mut self, result: anyhow::Result<T>) -> Option<T> {
         match result {
             Ok(value) => Some(value),
@@ -97,6 +98,7 @@ impl Tally {
         }
     }
 
+    /// Fails with [`AlreadyReported`] if any recorded result was an error.
     pub fn finish(self) -> anyhow::Result<()> {
         if self.failed { Err(AlreadyReported.into()) } else { Ok(()) }
     }

@@ -9,6 +9,7 @@ pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why a request came to nothing.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages describe the variants")]
 pub enum RequestError {
     /// The API understood, and refused.
     #[error("{}", refusal(.0))]
@@ -33,6 +34,7 @@ impl RequestError {
         }
     }
 
+    /// Whether the API answered 404.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused(status) if status.code == 404)
     }

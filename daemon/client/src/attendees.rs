@@ -43,6 +43,7 @@ const COUNTED: [&str; 15] = [
 
 #[derive(clap::Args, Debug)]
 #[command(next_help_heading = "Accounts")]
+#[expect(missing_docs, reason = "doc comments here are help text")]
 pub struct AttendeeArgs {
     /// Create N accounts instead. Run it again to renew their kubeconfigs or change their quotas
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=999), group = "made")]
@@ -71,6 +72,7 @@ pub struct AttendeeArgs {
 }
 
 impl AttendeeArgs {
+    /// Whether `--users` was given.
     pub fn are_wanted(&self) -> bool {
         self.users.is_some()
     }

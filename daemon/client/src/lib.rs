@@ -41,6 +41,7 @@ use clap::Subcommand;
 use gaggle_client_base::{Place, choice, failure};
 
 #[derive(Debug, Subcommand)]
+#[expect(missing_docs, reason = "doc comments here are help text")]
 pub enum Command {
     Pause(pause::PauseArgs),
     Resume(pause::ResumeArgs),
@@ -84,6 +85,7 @@ fn place_of(command: &Command, place: &Place) -> Result<Place, failure::Usage> {
     }
 }
 
+/// Runs a command that only calls the API.
 pub async fn run(place: &Place, command: Command) -> anyhow::Result<()> {
     let place = &place_of(&command, place)?;
     match command {

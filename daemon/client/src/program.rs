@@ -48,6 +48,7 @@ pub fn run_client(command: impl Future<Output = anyhow::Result<()>>) -> anyhow::
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(command)
 }
 
+/// Sends the process's log to `writer`. A valid filter in the environment replaces `default_filter`.
 pub fn log_to(writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static, default_filter: &str) {
     let filter = EnvFilter::try_from_env(LOG_VARIABLE).unwrap_or_else(|_| EnvFilter::new(default_filter));
     tracing_subscriber::fmt()

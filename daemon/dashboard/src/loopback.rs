@@ -32,6 +32,7 @@ pub struct User {
     pub uid: u32,
 }
 
+/// The dashboard's HTTP server, bound to the loopback interface.
 pub struct Server {
     listener: TcpListener,
     session: Arc<Session>,
@@ -55,6 +56,7 @@ impl Server {
         Ok(Self { listener, session: Arc::new(session) })
     }
 
+    /// The TCP port that it listens on.
     pub fn port(&self) -> u16 {
         self.session.address.port()
     }
@@ -69,6 +71,7 @@ impl Server {
         format!("http://{}/#key={}", self.session.address, self.session.launch_code)
     }
 
+    /// Answers requests until the future is dropped.
     pub async fn serve(self) -> io::Result<()> {
         let router = Router::new().fallback(answer).with_state(self.session);
         let listener = axum::serve::ListenerExt::tap_io(self.listener, |stream| _ = stream.set_nodelay(true));

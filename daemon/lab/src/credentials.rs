@@ -11,6 +11,7 @@ pub struct Credentials {
     pub(crate) server_name: String,
     /// The cluster's certificate authority, in PEM.
     pub authority: Vec<u8>,
+    /// The user's bearer token.
     pub token: String,
 }
 

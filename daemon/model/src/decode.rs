@@ -12,6 +12,7 @@ const ACCEPTED: &str = "application/json, application/yaml, application/vnd.kube
 /// A body that was read as an object.
 #[derive(Clone, Debug, Default)]
 pub struct Decoded {
+    /// The parsed body.
     pub value: Value,
     /// Paths of fields that stood there twice.
     pub twice: Vec<String>,

@@ -10,7 +10,9 @@ const CAUSES: usize = 32;
 pub struct Cause {
     /// `FieldValueInvalid`, `FieldValueRequired`, ...
     pub reason: &'static str,
+    /// What is wrong, without the field's path.
     pub message: String,
+    /// The field's path, as in `spec.containers[0].name`.
     pub field: String,
 }
 
@@ -28,6 +30,7 @@ impl Problems {
         Self { causes: Vec::new(), known }
     }
 
+    /// The problems, for the `details.causes` of a `Status`.
     pub fn into_causes(self) -> Vec<Cause> {
         self.causes
     }

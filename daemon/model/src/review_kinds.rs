@@ -7,30 +7,44 @@ use k8s_openapi::api::authorization::v1::{
     LocalSubjectAccessReview, SelfSubjectAccessReview, SelfSubjectRulesReview, SubjectAccessReview,
 };
 
+/// The API version of all review kinds.
 pub const VERSION: &str = "v1";
 
 /// One kind of question.
 pub struct Review {
+    /// The API group, such as `authorization.k8s.io`.
     pub group: &'static str,
+    /// As in an object's `kind`: `TokenReview`.
     pub kind: &'static str,
+    /// The resource's name in URLs: `tokenreviews`.
     pub plural: &'static str,
+    /// In lower case: `tokenreview`.
     pub singular: &'static str,
+    /// Whether it is created in a namespace.
     pub scope: Scope,
     pub(crate) describe: Describe,
+    /// Selects its handler.
     pub question: Question,
 }
 
 /// Selects the handler that answers a review.
 #[derive(Clone, Copy)]
 pub enum Question {
+    /// SelfSubjectReview: who the caller is.
     SelfSubject,
+    /// TokenReview: whom a token authenticates.
     Token,
+    /// SelfSubjectAccessReview: whether the caller may do something.
     SelfAccess,
+    /// SelfSubjectRulesReview: all that the caller may do in a namespace.
     SelfRules,
+    /// SubjectAccessReview: whether a given user may do something.
     Access,
+    /// LocalSubjectAccessReview: the same, within one namespace.
     LocalAccess,
 }
 
+/// The review kinds that the API serves.
 pub static ALL: &[Review] = &[
     Review {
         group: "authentication.k8s.io",

@@ -22,26 +22,33 @@ const UNCOUNTED_S: u32 = 10;
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("{message}")]
 pub struct ApiError {
+    /// The HTTP status.
     pub code: u16,
+    /// Kubernetes' `StatusReason`, such as `NotFound`.
     pub reason: &'static str,
+    /// The text that clients show to the user.
     pub message: String,
     details: Option<Box<Value>>,
     pub(crate) retry_after_s: Option<u32>,
 }
 
 impl ApiError {
+    /// An error without details or `Retry-After`.
     pub fn new(code: u16, reason: &'static str, message: impl Into<String>) -> Self {
         Self { code, reason, message: message.into(), details: None, retry_after_s: None }
     }
 
+    /// 400: the request is malformed.
     pub fn bad_request(message: impl Into<String>) -> Self {
         Self::new(400, "BadRequest", message)
     }
 
+    /// 401: the credentials are missing or invalid.
     pub fn unauthorized() -> Self {
         Self::new(401, "Unauthorized", "Unauthorized")
     }
 
+    /// 403 for a request about the named object.
     pub fn forbidden(kind: &Kind, name: &str, why: &str) -> Self {
         Self::new(403, "Forbidden", format!("{} \"{name}\" is forbidden: {why}", kind.qualified()))
             .about(kind, name)
@@ -82,19 +89,23 @@ impl ApiError {
         error
     }
 
+    /// 404 for a path that the API does not serve.
     pub fn no_such_path() -> Self {
         Self::new(404, "NotFound", "the server could not find the requested resource")
     }
 
+    /// 404 for an object that does not exist.
     pub fn not_found(kind: &Kind, name: &str) -> Self {
         Self::new(404, "NotFound", format!("{} \"{name}\" not found", kind.qualified())).about(kind, name)
     }
 
+    /// 405: the path does not support the HTTP method.
     pub fn method_not_allowed() -> Self {
         let message = "the server does not allow this method on the requested resource";
         Self::new(405, "MethodNotAllowed", message)
     }
 
+    /// 406, with the media types that the response could have.
     pub fn not_acceptable(accepted: &str) -> Self {
         let message = format!("only the following media types are accepted: {accepted}");
         Self::new(406, "NotAcceptable", message)
@@ -105,11 +116,13 @@ impl ApiError {
         Self::new(409, "AlreadyExists", message).about(kind, name)
     }
 
+    /// 409: the write does not fit the object's current state.
     pub fn conflict(kind: &Kind, name: &str, why: &str) -> Self {
         let message = format!("Operation cannot be fulfilled on {} \"{name}\": {why}", kind.qualified());
         Self::new(409, "Conflict", message).about(kind, name)
     }
 
+    /// 409 for a write based on an outdated `resourceVersion`.
     pub fn modified(kind: &Kind, name: &str) -> Self {
         let why =
             "the object has been modified; please apply your changes to the latest version and try again";
@@ -137,15 +150,18 @@ impl ApiError {
         error
     }
 
+    /// 410: the requested revision is no longer available.
     pub fn expired(why: impl Into<String>) -> Self {
         Self::new(410, "Expired", why)
     }
 
+    /// 413 for a body of more than `limit` bytes.
     pub fn too_large(limit: usize) -> Self {
         let message = format!("Request entity too large: limit is {limit} bytes");
         Self::new(413, "RequestEntityTooLarge", message)
     }
 
+    /// 415 for a body of the media type `got`.
     pub fn unsupported_media_type(got: &str, accepted: &str) -> Self {
         let message = format!(
             "the body of the request was in an unknown format ({got}) - accepted media types include: {accepted}"
@@ -153,6 +169,7 @@ impl ApiError {
         Self::new(415, "UnsupportedMediaType", message)
     }
 
+    /// 422 for an object that failed validation.
     pub fn invalid(kind: &Kind, name: &str, causes: &[Cause]) -> Self {
         Self::invalid_as(&kind.kind, kind, name, causes)
     }
@@ -212,10 +229,12 @@ impl ApiError {
         error
     }
 
+    /// 500: a failure of the server itself.
     pub fn internal(why: impl std::fmt::Display) -> Self {
         Self::new(500, "InternalError", format!("Internal error occurred: {why}"))
     }
 
+    /// 503, with `Retry-After`.
     pub fn unavailable(why: impl Into<String>) -> Self {
         Self::new(503, "ServiceUnavailable", why).retry()
     }
@@ -265,6 +284,7 @@ impl ApiError {
         }
     }
 
+    /// For a failed proposal: 503 without quorum, 504 if the outcome is unknown, 429 if busy, 413 if it can never commit.
     pub fn from_unavailable(unavailable: &Unavailable) -> Self {
         match unavailable {
             Unavailable::NoQuorum(why) => Self::unavailable(format!(

@@ -54,13 +54,16 @@ const TEXT_MAPS: &[&str] = &["annotations", "labels", "matchLabels", "nodeSelect
 /// Where the types of a document's fields come from.
 #[derive(Clone, Copy)]
 pub enum Typing<'a> {
+    /// The kind's schema, from this node down.
     Schema(Node<'a>),
     /// For built-in kinds whose schema is open (Argo's and the VerticalPodAutoscaler), and for request options.
     FieldNames,
+    /// No types are known.
     Unknown,
 }
 
 impl<'a> Typing<'a> {
+    /// The best source of types for the kind's objects.
     pub fn of(kind: &'a Kind) -> Self {
         match kind.node() {
             _ if kinds::argo::is_built_in(kind) || kinds::vertical::is_built_in(kind) => Self::FieldNames,

@@ -5,18 +5,22 @@
 
 use serde_json::{Map, Value};
 
+/// The string at a JSON pointer; empty if there is none.
 pub fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
     value.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
+/// The integer at a JSON pointer.
 pub fn int(value: &Value, pointer: &str) -> Option<i64> {
     value.pointer(pointer).and_then(Value::as_i64)
 }
 
+/// The boolean at a JSON pointer; false if there is none.
 pub fn flag(value: &Value, pointer: &str) -> bool {
     value.pointer(pointer).and_then(Value::as_bool).unwrap_or_default()
 }
 
+/// The array at a JSON pointer; empty if there is none.
 pub fn items<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
     value.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
 }
@@ -27,6 +31,7 @@ pub fn pairs<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = (&'a s
     map.into_iter().flatten().map(|(key, value)| (key.as_str(), value.as_str().unwrap_or_default()))
 }
 
+/// Whether there is a value other than `null` at a JSON pointer.
 pub fn is_set(value: &Value, pointer: &str) -> bool {
     value.pointer(pointer).is_some_and(|found| !found.is_null())
 }
@@ -68,10 +73,12 @@ pub fn default_to(parent: &mut Value, key: &str, default: impl Into<Value>) {
     }
 }
 
+/// Sets a field. A `parent` that is not an object is first replaced by an empty one.
 pub fn set(parent: &mut Value, key: &str, value: impl Into<Value>) {
     as_map(parent).insert(key.to_owned(), value.into());
 }
 
+/// Removes a field and returns its value, if `parent` is an object that has it.
 pub fn remove(parent: &mut Value, key: &str) -> Option<Value> {
     parent.as_object_mut()?.remove(key)
 }

@@ -23,11 +23,15 @@ const MAX_AVOIDED: usize = 3;
 /// Another node, as gossip describes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peer {
+    /// Its peer ID, which breaks ties between claims to one subnet.
     pub id: String,
+    /// The name of its Node object.
     pub name: String,
+    /// Whether the failure detector considers it up.
     pub alive: bool,
     /// The best first.
     pub addresses: Vec<IpAddr>,
+    /// The labels that it announces, including its claim to a subnet.
     pub labels: BTreeMap<String, String>,
 }
 
@@ -57,6 +61,7 @@ impl Peer {
     }
 }
 
+/// Whether the node label is part of a claim to a pod subnet.
 pub fn is_subnet_label(name: &str) -> bool {
     name.starts_with(SUBNET_LABEL)
 }

@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tun_rs::AsyncDevice;
 
+/// The protocol name of the streams that carry pods' packets between nodes.
 pub const PROTOCOL: &str = "/gaggle/packets/1";
 
 const VIRTIO_HEADER_BYTES: usize = 10;
@@ -34,6 +35,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Authenticated, encrypted connections between nodes.
 #[async_trait::async_trait]
 pub trait Carrier: Send + Sync + 'static {
+    /// Opens a stream for [`PROTOCOL`] to the node with this peer ID.
     async fn open(&self, peer: &str) -> io::Result<Box<dyn Connection>>;
 
     /// `None` after shutdown.

@@ -86,8 +86,11 @@ pub fn noted(store: &Store, key: &Key) -> Option<Noted> {
 /// The state of a document that may have to end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Said {
+    /// A tombstone has replaced the document.
     pub tombstoned: bool,
+    /// The object was deleted and not recreated.
     pub deleted: bool,
+    /// The document's latest changes; `None` if this node knows nothing of it.
     pub heads: Option<Heads>,
 }
 

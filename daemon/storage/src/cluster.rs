@@ -8,13 +8,16 @@ use std::time::Duration;
 /// A node that belongs to the cluster and runs the blob store, whether it is switched on or not.
 #[derive(Clone, Debug)]
 pub struct Peer {
+    /// Identifies it in the storage records.
     pub id: NodeId,
+    /// The name of its Node object.
     pub name: String,
     /// How long this node has been unable to reach it; `None` while it can.
     pub away: Option<Duration>,
     /// It is reachable or still reported Ready, and not shutting down. A write waits for a copy on such a node
     /// rather than settle for a single copy.
     pub takes_copies: bool,
+    /// Such a node comes late in the choice of nodes for new copies.
     pub on_battery: bool,
 }
 
@@ -24,6 +27,7 @@ impl Peer {
     }
 }
 
+/// What the storage service needs to know of the other nodes, and its connections to them.
 #[async_trait::async_trait]
 pub trait Cluster: Send + Sync + 'static {
     /// Includes this node.

@@ -45,6 +45,7 @@ impl LastCopies {
         }
     }
 
+    /// Whether the node held no data that the running nodes lacked.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

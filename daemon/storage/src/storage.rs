@@ -31,19 +31,27 @@ const FAIR_DISKS: &str = "gaggle.dev/fair-disks";
 /// Operations that wait for the leader's next transaction. Further ones wait to be queued.
 const QUEUED_OPERATIONS: usize = 256;
 
+/// What a node's storage service starts with.
 pub struct Config {
+    /// Identifies this node in the storage records.
     pub id: NodeId,
+    /// This node's name.
     pub node: String,
     /// An absolute path.
     pub dir: PathBuf,
     /// How long garbage is kept. Copies on an unreachable node are replaced after half of this time.
     pub grace: Duration,
+    /// The local replica, which holds the volumes' file trees.
     pub view: View,
+    /// Submits changes to the leader.
     pub propose: Arc<dyn Propose>,
+    /// The other nodes.
     pub cluster: Arc<dyn Cluster>,
+    /// Receives the Events to emit.
     pub events: mpsc::Sender<Note>,
 }
 
+/// A node's storage service: its pieces on disk, their transfers, and the commits of writes to volumes.
 pub struct Storage {
     pub(crate) config: Config,
     pub(crate) disk: Arc<Disk>,

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 const MAX_DEPTH: usize = 32;
 
+/// One line for each leaf. An empty object or array is a leaf.
 pub fn to_lines(value: &Value) -> String {
     lines_below("", value)
 }

@@ -22,7 +22,9 @@ const IMAGE: &str = "busybox";
 
 /// Something that keeps containers running on several desktops.
 pub trait Contender: Sync {
+    /// The system's name in the report.
     fn name(&self) -> &'static str;
+    /// How Docker must be configured for it.
     fn engines(&self) -> Engines;
     /// Makes one cluster of desktops that are on, with all the managers they can have.
     fn assemble(&self, bench: &Bench) -> Result<()>;
@@ -38,6 +40,7 @@ pub trait Contender: Sync {
     }
     /// Wants so many replicas of a container that sleeps.
     fn deploy(&self, ask: &Desktop, replicas: usize) -> Result<()>;
+    /// Deletes what [`Self::deploy`] created.
     fn remove(&self, ask: &Desktop) -> Result<()>;
     /// One attempt to store a small thing; an error unless it is stored where it outlives this desktop.
     fn write(&self, ask: &Desktop, name: &str) -> Result<()>;
@@ -52,17 +55,26 @@ pub trait Contender: Sync {
 /// What is timed, in the order in which it is told.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Quantity {
+    /// From a worker's crash until all replicas run again.
     WorkerCrash,
+    /// From a worker's power cut until all replicas run again.
     WorkerPowerCut,
+    /// From the leader's crash until a write is accepted.
     LeaderCrashWrite,
+    /// From the leader's power cut until a write is accepted.
     LeaderPowerCutWrite,
+    /// From the leader's crash until all replicas run again.
     LeaderCrash,
+    /// From the leader's power cut until all replicas run again.
     LeaderPowerCut,
+    /// From switching a node on again until it is Ready.
     Return,
+    /// From the end of a partition until all nodes have the same state.
     Heal,
 }
 
 impl Quantity {
+    /// Its label in the report.
     #[must_use]
     pub fn what(self) -> &'static str {
         match self {

@@ -20,12 +20,14 @@ use std::path::{Path, PathBuf};
 /// One file, and what is expected of it.
 #[derive(Debug, Clone)]
 pub struct Row {
+    /// The manifest's path below the corpus's `examples` directory.
     pub file: String,
     /// The files that belong together, if any do.
     pub(crate) bundle: String,
     pub(crate) order: u32,
     /// In people's words.
     pub expected: String,
+    /// The kind of each object in the file.
     pub kinds: Vec<String>,
     pub(crate) features: Vec<String>,
     pub(crate) images: Vec<String>,

@@ -39,9 +39,11 @@ const SEEN: [(&str, &str); 7] = [
 /// What became of a row.
 #[derive(Debug)]
 pub struct Outcome {
+    /// The file that was tried.
     pub row: Row,
     /// Whether all its kinds are served.
     pub is_alive: bool,
+    /// An error if it did not behave as expected, or could not be tried.
     pub result: Result<()>,
 }
 

@@ -16,6 +16,7 @@ pub use super::tally::Tally;
 /// What is tried.
 #[derive(Debug, Clone)]
 pub struct Trial {
+    /// Determines the schedule of faults.
     pub seed: u64,
     /// How long the faults go on.
     pub time: Duration,

@@ -16,10 +16,12 @@ for change in 'pause:latest ENTRYPOINT ["sleep", "2000000000"]' 'user:1 USER 123
 done
 "#;
 
+/// A Kubernetes cluster that runs on test nodes.
 pub struct Kubernetes {
     programs: PathBuf,
     /// Holds `admin.conf`, and `ann.conf` for a user without a role.
     pub state: PathBuf,
+    /// The address of the node that runs the control plane.
     pub server: Ipv4Addr,
     registry: Registry,
 }

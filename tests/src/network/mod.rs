@@ -25,6 +25,7 @@ pub fn tool_pod(name: &str, app: &str, node: &str, command: &[&str]) -> Value {
     })
 }
 
+/// A sleeping pod on `node`, from which tests run commands.
 #[must_use]
 pub fn client(name: &str, node: &str) -> Value {
     tool_pod(name, name, node, &["sleep", "3600"])

@@ -33,10 +33,12 @@ pub(crate) const WAS_STOPPED: &str = "gaggle.dev/was-stopped";
 
 /// Why an engine call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the variant's comment and message explain its fields")]
 pub enum EngineError {
     /// The engine cannot be reached, or did not answer in time.
     #[error("the Docker engine at {host} cannot be reached: {why}. Is it running (systemctl start docker)?")]
     Unreachable { host: String, why: String },
+    /// The container, image or other object does not exist.
     #[error("{0}")]
     NotFound(String),
     /// A name is taken, or the container is in a state that does not allow it.
@@ -56,6 +58,7 @@ impl EngineError {
 /// Engine metadata.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Facts {
+    /// The engine's release, such as `27.3.1`.
     pub version: String,
     pub(crate) cpus: u32,
     /// What pods may use: their cap, or else all of the machine's.
@@ -75,10 +78,13 @@ pub struct Facts {
 /// A container as the engine reports it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Found {
+    /// The id that the engine assigned.
     pub id: String,
+    /// Includes the labels of [`crate::identity`] if the agent created it.
     pub labels: BTreeMap<String, String>,
     /// The content id of its image, `sha256:...`.
     pub image_id: String,
+    /// Its state when it was inspected.
     pub state: RunState,
     /// Its own addresses; empty when it shares another's network or does not run.
     pub ips: Vec<String>,
@@ -94,8 +100,11 @@ pub struct Running {
 /// What all pods of a cluster may use of this node together. `None` is all CPUs, and three quarters of the memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caps {
+    /// The cluster whose pods are capped. It names their parent cgroup.
     pub cluster: String,
+    /// In thousandths of a CPU.
     pub cpu_millis: Option<u64>,
+    /// The limit on the sum of the pods' memory.
     pub memory_bytes: Option<u64>,
 }
 
@@ -116,20 +125,28 @@ pub struct Counters {
     pub(crate) memory_bytes: u64,
 }
 
+/// Where a container is in its life cycle.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "the variant's comment explains its field")]
 pub enum RunState {
+    /// Not started yet.
     Created,
+    /// Running since `started_at`.
     Running { started_at: Timestamp },
+    /// Ended, or failed to start.
     Exited(Exit),
 }
 
 /// How a container ended.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Exit {
+    /// The exit code of its process.
     pub code: i32,
+    /// Whether the engine reported an out-of-memory kill in it.
     pub oom_killed: bool,
     /// `None` if its process never began.
     pub started_at: Option<Timestamp>,
+    /// By the engine's clock.
     pub finished_at: Timestamp,
     /// The engine's reason when the process could not be started at all; else empty.
     pub error: String,
@@ -137,19 +154,28 @@ pub struct Exit {
 
 /// A change to a container or an image.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "each variant's comment explains its fields")]
 pub enum EngineEvent {
+    /// Container `id`, which has these labels, started at `at`.
     Started { id: String, labels: BTreeMap<String, String>, at: Timestamp },
+    /// A process in container `id` was killed for lack of memory.
     OutOfMemory { id: String },
+    /// Container `id`, which has these labels, exited with `code` at `at`.
     Died { id: String, labels: BTreeMap<String, String>, code: i32, at: Timestamp },
+    /// Container `id` was removed.
     Destroyed { id: String },
+    /// The images or their tags changed, so they must be listed again.
     ImagesChanged,
 }
 
 /// An image on this node: its content id and all its names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Image {
+    /// `sha256:...`.
     pub id: String,
+    /// Its tags, each as `repository:tag`.
     pub names: Vec<String>,
+    /// Its registry digests, each as `repository@sha256:...`.
     pub digests: Vec<String>,
     /// The size of its layers on disk.
     pub bytes: u64,
@@ -191,6 +217,7 @@ pub struct Extension {
 
 /// Registry credentials for a pull.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "named as in Docker's AuthConfig")]
 pub struct Credentials {
     pub username: String,
     pub password: String,
@@ -209,6 +236,7 @@ pub enum Network {
     /// Its own namespace on the engine's default bridge.
     #[default]
     Own,
+    /// The node's network namespace.
     Host,
     /// Those of the container with this id.
     Join(String),
@@ -217,17 +245,26 @@ pub enum Network {
 /// A file system mounted in a container.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Mount {
+    /// A file or directory of the node.
     Bind {
+        /// The path on the node.
         source: String,
+        /// The path in the container.
         target: String,
+        /// Whether the container is denied writes.
         read_only: bool,
+        /// `rslave` or `rshared`; `None` is the engine's default.
         propagation: Option<&'static str>,
     },
     /// A memory-backed volume of the engine's, shared by all containers that name it.
     Memory {
+        /// The volume's name on the engine.
         name: String,
+        /// The path in the container.
         target: String,
+        /// Whether the container is denied writes.
         read_only: bool,
+        /// The size of the tmpfs; `None` is the kernel's default.
         size_bytes: Option<u64>,
     },
 }
@@ -239,6 +276,7 @@ impl Mount {
     }
 }
 
+/// A container's port that the engine forwards from a port of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PublishedPort {
     /// With the protocol: `80/tcp`.
@@ -250,44 +288,75 @@ pub struct PublishedPort {
 /// The parameters for creating a container.
 #[derive(Clone, Default, PartialEq)]
 pub struct ContainerSpec {
+    /// Unique on the engine.
     pub name: String,
+    /// A name or content id of an image that the engine has.
     pub image: String,
+    /// They identify the container's pod: see [`crate::identity`].
     pub labels: BTreeMap<String, String>,
     /// Empty: the image's own.
     pub entrypoint: Vec<String>,
+    /// The entrypoint's arguments.
     pub cmd: Vec<String>,
+    /// Each as `NAME=value`.
     pub env: Vec<String>,
+    /// `None`: the image's own.
     pub working_dir: Option<String>,
     /// `uid[:gid]`.
     pub user: Option<String>,
+    /// Supplementary groups of the process.
     pub groups: Vec<String>,
+    /// `None` leaves it to the engine.
     pub hostname: Option<String>,
+    /// Whether the process gets a terminal.
     pub tty: bool,
+    /// Whether standard input stays open for clients to attach to.
     pub stdin: bool,
+    /// Whether standard input closes when the first attached client leaves.
     pub stdin_once: bool,
+    /// Bind mounts and memory volumes.
     pub mounts: Vec<Mount>,
+    /// Which network namespace it uses.
     pub network: Network,
     /// `None`: private; `host`, or `container:ID` as the engine spells it.
     pub ipc: Option<String>,
+    /// The PID namespace, written like `ipc`.
     pub pid: Option<String>,
+    /// The ports to publish on the node.
     pub ports: Vec<PublishedPort>,
+    /// Nameservers; empty: the engine's own.
     pub dns: Vec<String>,
+    /// The `search` domains of `resolv.conf`.
     pub dns_search: Vec<String>,
+    /// The `options` of `resolv.conf`, such as `ndots:5`.
     pub dns_options: Vec<String>,
+    /// Entries for `/etc/hosts`, each as `names:address`.
     pub extra_hosts: Vec<String>,
+    /// Namespaced kernel parameters, by dotted name.
     pub sysctls: BTreeMap<String, String>,
+    /// The relative CPU weight, where 1024 is one CPU.
     pub cpu_shares: Option<i64>,
     /// CPU time per period of 100 ms, in microseconds.
     pub cpu_quota_us: Option<i64>,
+    /// The memory limit; `None` sets none.
     pub memory_bytes: Option<i64>,
+    /// From -1000 to 1000. The kernel kills higher values first.
     pub oom_score_adj: Option<i64>,
+    /// Docker's `--privileged`: all capabilities and devices.
     pub privileged: bool,
+    /// Whether the root file system is mounted read-only.
     pub read_only_root: bool,
+    /// Keeps processes from gaining privileges, as through setuid programs.
     pub no_new_privileges: bool,
+    /// Turns off the engine's seccomp profile.
     pub seccomp_unconfined: bool,
+    /// Linux capabilities beyond the engine's default set.
     pub capabilities_add: Vec<String>,
+    /// Linux capabilities to take out of that set.
     pub capabilities_drop: Vec<String>,
+    /// `None`: the image's own, or else SIGTERM.
     pub stop_signal: Option<String>,
+    /// The less common settings.
     pub options: Options,
 }
 
@@ -352,6 +421,7 @@ pub struct PullProgress {
 pub trait Engine: Send + Sync + 'static {
     /// Whether the engine responds. The cheapest call, and the only one with a short timeout.
     async fn ping(&self) -> Result<(), EngineError>;
+    /// The engine's version, platform and capacity.
     async fn facts(&self) -> Result<Facts, EngineError>;
     /// Whether it can run pods whose files are in `dir`. The error names the cause and the remedy. Needs [`PAUSE_IMAGE`].
     async fn check(&self, _dir: &std::path::Path) -> Result<(), EngineError> {
@@ -381,6 +451,7 @@ pub trait Engine: Send + Sync + 'static {
     async fn list(&self, labels: &[(String, String)]) -> Result<Vec<Found>, EngineError>;
     /// The running ones, from the listing alone. None is inspected, so a hung container cannot hide the others.
     async fn running(&self, labels: &[(String, String)]) -> Result<Vec<Running>, EngineError>;
+    /// A container's current state, or [`EngineError::NotFound`].
     async fn inspect(&self, id: &str) -> Result<Found, EngineError>;
     /// A running container's resource usage.
     async fn counters(&self, id: &str) -> Result<Counters, EngineError>;
@@ -420,13 +491,17 @@ pub trait Engine: Send + Sync + 'static {
     fn unenforced_memory_cap(&self) -> Option<u64> {
         None
     }
+    /// Creates a container without starting it, and returns its id.
     async fn create(&self, spec: &ContainerSpec) -> Result<String, EngineError>;
+    /// Starts a created container.
     async fn start(&self, id: &str) -> Result<(), EngineError>;
     /// The container's stop signal, then SIGKILL after `grace`. Returns once it has ended; one that does not run is no error.
     async fn stop(&self, id: &str, grace: Duration) -> Result<(), EngineError>;
     /// Kills it if it runs. One that is gone is no error.
     async fn remove(&self, id: &str) -> Result<(), EngineError>;
+    /// Removes a named volume. One that is gone is no error.
     async fn remove_volume(&self, name: &str) -> Result<(), EngineError>;
+    /// Runs a command in a container, without input, and waits up to `timeout` for its exit.
     async fn exec(&self, id: &str, command: &[String], timeout: Duration) -> Result<ExecResult, EngineError>;
     /// Runs an interactive command in a container, with no timeout.
     async fn interactive(&self, id: &str, command: &[String], stdio: Stdio) -> Result<Process, EngineError>;
@@ -440,6 +515,7 @@ pub trait Engine: Send + Sync + 'static {
     }
     /// Events from `since` on; ends with an error when the engine goes away.
     fn events(&self, since: Option<Timestamp>) -> BoxStream<'static, Result<EngineEvent, EngineError>>;
+    /// The part of a container's log that `query` selects.
     fn logs(&self, id: &str, query: &LogQuery) -> BoxStream<'static, Result<Vec<u8>, EngineError>>;
     /// All that a container wrote to standard output.
     fn stdout(&self, _id: &str) -> BoxStream<'static, Result<Vec<u8>, EngineError>> {
@@ -457,12 +533,15 @@ pub trait Engine: Send + Sync + 'static {
     async fn layout(&self, _id: &str) -> Result<(String, Vec<(String, String)>), EngineError> {
         Ok(Default::default())
     }
+    /// Lists the engine's images.
     async fn images(&self) -> Result<Vec<Image>, EngineError>;
     /// An image's default user (`USER`): `1000`, `web:web`, or empty for root.
     async fn image_user(&self, image: &str) -> Result<String, EngineError>;
+    /// Inspects an image: its id, architecture, size and layers.
     async fn image_details(&self, image: &str) -> Result<ImageDetails, EngineError> {
         Err(EngineError::Refused(format!("this engine cannot inspect {image}")))
     }
+    /// An image's `ENTRYPOINT`; empty if it has none.
     async fn image_entrypoint(&self, image: &str) -> Result<Vec<String>, EngineError> {
         Err(EngineError::Refused(format!("this engine cannot inspect {image}")))
     }

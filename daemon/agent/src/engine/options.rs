@@ -1,5 +1,6 @@
 //! The settings of a container that depend on what the engine supports.
 
+/// A container's less common settings: its runtime, GPUs, security profiles and details of mounts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     /// One of the engine's OCI runtimes.

@@ -24,7 +24,9 @@ pub(crate) enum Stage {
 /// Where the asking node stands in the agreed order, relative to this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asker {
+    /// It comes first, so it overtakes this node's search for the image.
     Before,
+    /// It comes later, so it may wait for this node's fetch.
     After,
 }
 

@@ -36,6 +36,7 @@ use std::collections::BTreeMap;
 /// An image that a node needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageRequest {
+    /// The image reference, by tag or by digest.
     pub name: String,
     /// Of the asking node; empty accepts any.
     pub architecture: String,
@@ -58,7 +59,9 @@ pub struct ImageOffer {
 pub struct ImageArchive {
     /// The sending node's name.
     pub node: String,
+    /// Which image the archive holds.
     pub offer: ImageOffer,
+    /// The tar stream.
     pub bytes: ByteStream,
 }
 

@@ -13,9 +13,11 @@ const KEPT: SignedDuration = SignedDuration::from_hours(400 * 24);
 /// The owners in one day's file or in one answer. Further ones count toward their namespace only.
 const MAX_OWNERS: usize = 10_000;
 
+/// A filter for usage totals. A field that is `None` excludes nothing.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TotalsQuery {
+    /// Counts only the pods of this namespace.
     pub namespace: Option<String>,
     /// The uid of a Job or Workflow.
     pub owner: Option<String>,

@@ -45,7 +45,9 @@ const WORTH_RECLAIMING: u64 = 10 << 20;
 /// What the node is short of, each as a label value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pressure {
+    /// `None` without memory pressure.
     pub memory: Option<&'static str>,
+    /// `None` without disk pressure.
     pub disk: Option<&'static str>,
 }
 

@@ -8,15 +8,21 @@ use std::time::Duration;
 
 /// One thing to do for a pod.
 #[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "each variant's comment explains its inline fields")]
 pub enum Action {
     /// Create and start the container that holds the pod's namespaces.
     StartSandbox { spec: Box<ContainerSpec> },
     /// Create and start a container.
     StartContainer {
+        /// Its name in the pod's spec.
         name: String,
+        /// 0 for its first start in the pod.
         restart_count: u32,
+        /// What the engine is to create.
         spec: Box<ContainerSpec>,
+        /// The volumes to prepare first.
         volumes: Vec<Volume>,
+        /// What else to prepare or check first.
         needs: Box<Needs>,
         /// The start is incomplete until the `postStart` hook has finished.
         has_hook: bool,
@@ -25,10 +31,15 @@ pub enum Action {
     Pull { container: String, restart_count: u32, request: PullSpec, unusable_secrets: Vec<String> },
     /// Run a container's `preStop` hook, ask it to end, and kill it after `grace`.
     Stop {
+        /// The container's id on the engine.
         id: String,
+        /// Its name in the pod's spec.
         container: String,
+        /// Zero kills it at once.
         grace: Duration,
+        /// `None` if no hook is to run.
         pre_stop: Option<Box<LifecycleHandler>>,
+        /// The reason, as a message for the user.
         why: String,
     },
     /// Remove a stopped container, or a sandbox that may be killed, and its memory volumes. `is_over`: the pod will never run
@@ -38,10 +49,12 @@ pub enum Action {
     Forget,
 }
 
+/// The planner's decision for one pod.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
     /// Run in order. The pod is planned again when they are done.
     pub actions: Vec<Action>,
+    /// The status to report for the pod.
     pub status: PodStatus,
     /// The new [`super::Memory::ending_since`].
     pub ending_since: Option<Timestamp>,

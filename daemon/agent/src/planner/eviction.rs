@@ -10,6 +10,7 @@ pub(crate) const EVICTED: &str = "Evicted";
 /// The node cannot wait out a pod's own grace period.
 const GRACE: Duration = Duration::from_secs(2);
 
+/// Why this node evicts a pod.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Eviction {
     pub(crate) message: String,

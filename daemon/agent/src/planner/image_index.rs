@@ -18,6 +18,7 @@ pub struct ImageIndex {
 }
 
 impl ImageIndex {
+    /// Indexes the images by tag, digest and content id. The catalog of builds starts empty.
     pub fn new(images: &[Image]) -> Self {
         let named = |image: &Image| {
             let names = image.names.iter().chain(&image.digests).map(|name| familiar(name));

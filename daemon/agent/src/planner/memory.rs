@@ -106,6 +106,7 @@ pub(crate) enum Hook {
 }
 
 impl Memory {
+    /// For a pod that this node first saw at `accepted_at`.
     pub fn new(accepted_at: Timestamp) -> Self {
         Self { accepted_at, ..Self::default() }
     }
@@ -205,6 +206,7 @@ impl Memory {
         self.refusals.insert(key, Refusal { reason, message, at, failures });
     }
 
+    /// Forgets the engine's failures to create or start a container, or the sandbox for `None`.
     pub fn made(&mut self, container: Option<&str>) {
         self.refusals.remove(&container.map(str::to_owned));
     }
@@ -237,6 +239,7 @@ impl Memory {
         }
     }
 
+    /// Forgets the stops and the health of the removed container `id`.
     pub fn gone(&mut self, id: &str) {
         self.killing.remove(id);
         self.stopping.remove(id);

@@ -15,7 +15,9 @@ pub enum Writes {
     /// All are committed, or the pod has no shared volume.
     #[default]
     Committed,
+    /// Some may be uncommitted: the volumes have not been drained yet.
     Pending,
+    /// Draining failed.
     Lost(DrainError),
 }
 

@@ -27,7 +27,9 @@ const NAMES: [&str; 4] =
 /// This node's API endpoint for its pods.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApiPlace {
+    /// The address of the API's listener, which may be unspecified.
     pub listens: SocketAddr,
+    /// The CA certificate with which pods verify the API.
     pub authority_pem: Arc<str>,
 }
 

@@ -53,6 +53,7 @@ pub(crate) enum SpecError {
 /// This node's properties, for fields that refer to it and for its limits.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Desktop {
+    /// The node's addresses. The first is a pod's `status.hostIP`.
     pub host_ips: Vec<String>,
     pub(crate) cpus: u32,
     pub(crate) memory_bytes: u64,
@@ -68,10 +69,15 @@ pub struct Desktop {
 /// What a pod's containers are built from.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
+    /// The pod to run.
     pub pod: &'a Pod,
+    /// The cluster state, for the objects that the pod refers to.
     pub store: &'a Store,
+    /// The cluster and node to label the containers with.
     pub owner: &'a Owner,
+    /// This node's properties.
     pub desktop: &'a Desktop,
+    /// The pod's addresses; empty until it has any.
     pub pod_ips: &'a [String],
     /// Where this pod's files are kept.
     pub dir: &'a Path,

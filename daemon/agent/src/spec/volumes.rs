@@ -62,6 +62,7 @@ pub(crate) struct SubPath {
     pub(crate) must_exist: bool,
 }
 
+/// A file that the agent writes into a pod's volume.
 #[derive(Clone, PartialEq, Eq)]
 pub struct File {
     /// Below the volume's directory.

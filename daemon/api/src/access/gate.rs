@@ -15,7 +15,9 @@ use gaggle_model::status::ApiError;
 /// Where the sender of a request is. Only somebody on a node may give the cluster that node's images.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Location {
+    /// On the node that serves the request.
     OnNode,
+    /// On another machine, or not known to be on this node.
     #[default]
     Elsewhere,
 }

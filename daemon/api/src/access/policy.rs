@@ -35,12 +35,14 @@ pub struct Policy<'a>(pub &'a Store);
 /// Whether somebody may, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
+    /// The reason names what allows it. It is empty for the cluster's administrators.
     Allowed(String),
     /// The reason is empty where there is none but that nothing allows it.
     Denied(String),
 }
 
 impl Verdict {
+    /// Whether the request may proceed.
     pub fn is_allowed(&self) -> bool {
         matches!(self, Self::Allowed(_))
     }
@@ -60,6 +62,7 @@ pub(crate) struct Held {
 }
 
 impl Policy<'_> {
+    /// Authorizes a request by RBAC. `system:masters` is allowed everything.
     pub fn decide(self, user: &User, attributes: &Attributes) -> Verdict {
         if is_master(user) {
             return Verdict::Allowed(String::new());

@@ -15,6 +15,7 @@ impl fmt::Debug for AdminToken {
 }
 
 impl AdminToken {
+    /// Derives the token from the cluster key, so it is the same on every node.
     pub fn of(key: &ClusterKey) -> Self {
         Self(key.derive("api token admin").iter().map(|byte| format!("{byte:02x}")).collect())
     }

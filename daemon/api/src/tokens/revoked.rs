@@ -23,6 +23,7 @@ pub struct Revocations {
 }
 
 impl Revocations {
+    /// The key of the ConfigMap that lists the revoked users.
     pub fn key() -> Key {
         Key::new(Resource::fixed("configmaps"), REVOKED.0, REVOKED.1)
     }

@@ -15,6 +15,7 @@ const TOKEN_BYTES: usize = 8 << 10;
 /// The only head that is taken: nobody chooses how a token is checked by what the token says.
 const HEAD: &str = r#"{"alg":"HS256","typ":"JWT"}"#;
 
+/// The HMAC-SHA256 key that signs the API's tokens.
 pub struct SigningKey([u8; 32]);
 
 impl fmt::Debug for SigningKey {
@@ -24,10 +25,12 @@ impl fmt::Debug for SigningKey {
 }
 
 impl SigningKey {
+    /// Derives the key from the cluster key, so every node can verify any node's tokens.
     pub fn of(key: &ClusterKey) -> Self {
         Self(key.derive("api token signing"))
     }
 
+    /// Returns a JWT with these claims, signed with HS256.
     pub fn sign(&self, claims: &Value) -> String {
         let encode = |text: &str| URL_SAFE_NO_PAD.encode(text);
         let signed = format!("{}.{}", encode(HEAD), encode(&claims.to_string()));

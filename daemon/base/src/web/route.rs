@@ -28,6 +28,7 @@ pub trait Reach: Send + Sync {
 /// What the cluster knows of a host name.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Name {
+    /// The host is already resolved, to these addresses.
     Cluster(Vec<IpAddr>),
     /// The name for the desktop's resolver. An ExternalName Service changes it.
     Outside(String),
@@ -36,9 +37,11 @@ pub enum Name {
 /// How an admitted destination is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
+    /// Like any host outside the cluster: through a proxy, if one applies.
     Outside,
     /// Never through a proxy. An isolated pod accepts the connection only from `source`.
     Cluster {
+        /// The local address to connect from; `None` leaves it to the kernel.
         source: Option<Ipv4Addr>,
     },
 }
@@ -55,8 +58,10 @@ pub enum Origin {
 /// Whether workflows may connect to a node's loopback. Its owner decides. Link-local addresses are always refused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Loopback {
+    /// Workflows cannot reach it.
     #[default]
     Refused,
+    /// Workflows may reach the services that listen there.
     Allowed,
 }
 

@@ -1,4 +1,4 @@
-//! Windows, which has no `sudo`, no file modes and no change times. `unix.rs` documents the functions.
+//! Windows, which has no `sudo`, no file modes and no change times.
 
 use super::{FileId, terminal_size};
 use crate::failure::Signal;
@@ -26,6 +26,7 @@ const VIRTUAL_TERMINAL_INPUT: u32 = 0x200;
 const VIRTUAL_TERMINAL_PROCESSING: u32 = 0x4;
 const DISABLE_NEWLINE_AUTO_RETURN: u32 = 0x8;
 
+/// Waits for Ctrl-Break, or for the console to close.
 pub async fn termination() -> io::Result<Signal> {
     let mut broken = ctrl_break()?;
     let mut closed = ctrl_close()?;
@@ -35,6 +36,7 @@ pub async fn termination() -> io::Result<Signal> {
     })
 }
 
+/// Yields when the console's size has changed, which it finds by polling.
 pub fn resizes() -> io::Result<impl futures::Stream<Item = ()>> {
     Ok(futures::stream::unfold(terminal_size(), async |before| {
         while terminal_size() == before {
@@ -53,6 +55,7 @@ pub struct RawMode {
 }
 
 impl RawMode {
+    /// Passes on every key until the result is dropped. Fails if standard input is no console.
     pub fn enter() -> io::Result<Self> {
         let before = Self {
             input: console::mode(HandleRef::stdin())?,
@@ -76,16 +79,20 @@ impl Drop for RawMode {
     }
 }
 
+/// This computer's DNS host name, without the domain.
 pub fn hostname() -> io::Result<OsString> {
     get_computer_name(ComputerNameKind::PhysicalDnsHostname)
 }
 
+/// The user who typed the command, from `%USERNAME%`.
 pub fn login_name() -> Option<String> {
     std::env::var("USERNAME").ok()
 }
 
+/// Does nothing: the process already runs as the user who typed the command.
 pub fn run_as_invoker(_: &mut tokio::process::Command) {}
 
+/// The user's profile directory.
 pub fn login_home() -> Option<std::path::PathBuf> {
     std::env::home_dir()
 }
@@ -95,6 +102,7 @@ pub fn login_uid() -> u32 {
     u32::MAX
 }
 
+/// Does nothing: new files already belong to the user who typed the command.
 pub fn give_to_invoker<'a>(_: &Path, _: impl IntoIterator<Item = &'a Path>) -> io::Result<()> {
     Ok(())
 }
@@ -103,10 +111,12 @@ pub(crate) fn create_public_dir(dir: &Path) -> io::Result<()> {
     std::fs::create_dir_all(dir)
 }
 
+/// A login, as the owner of files. None can be obtained on Windows.
 #[derive(Clone, Copy, Debug)]
 pub struct Owner(());
 
 impl Owner {
+    /// Always fails with [`ErrorKind::Unsupported`].
     pub fn named(_: &str) -> io::Result<Option<Self>> {
         Err(ErrorKind::Unsupported.into())
     }
@@ -120,10 +130,12 @@ pub(super) fn is_roots_alone(_: &Path) -> bool {
     false
 }
 
+/// Always `None`: only on Linux can the dashboard tell which user has opened a link.
 pub fn browser() -> Option<tokio::process::Command> {
     None
 }
 
+/// The volume's serial number and the file's index.
 pub fn file_id(path: &Path) -> io::Result<FileId> {
     let file = winapi_util::file::information(Handle::from_path_any(path)?)?;
     Ok((file.volume_serial_number(), file.file_index()))
@@ -143,6 +155,7 @@ pub(crate) fn lasting_change(_: &std::fs::File, metadata: &Metadata) -> io::Resu
     Ok(last_change(metadata))
 }
 
+/// Creates a file that must not exist yet. The mode is ignored.
 pub fn create_file(dir: &Dir, path: &Path, _mode: u32) -> io::Result<cap_std::fs::File> {
     dir.open_with(path, OpenOptions::new().write(true).create_new(true))
 }
@@ -155,14 +168,17 @@ pub(crate) fn open_in(dir: &Dir, path: &Path) -> io::Result<std::fs::File> {
     Ok(dir.open(path)?.into_std())
 }
 
+/// Always fails with [`ErrorKind::Unsupported`].
 pub fn symlink(_target: impl AsRef<Path>, _link: &Path) -> io::Result<()> {
     Err(io::Error::new(ErrorKind::Unsupported, NO_SYMLINKS))
 }
 
+/// Always fails, like [`symlink`].
 pub fn symlink_in(_: &Dir, target: &Path, link: &Path) -> io::Result<()> {
     symlink(target, link)
 }
 
+/// Always fails with [`ErrorKind::Unsupported`].
 pub fn sync_directory(_: &Path) -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
 }

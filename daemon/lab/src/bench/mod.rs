@@ -58,6 +58,7 @@ pub struct BenchConfig {
     pub binary: Option<PathBuf>,
     /// Whether the nodes are switched on, with their engines, before `Bench::new` returns.
     pub switched_on: bool,
+    /// Whether Docker runs with live restore, or set up for Swarm.
     pub engines: Engines,
 }
 

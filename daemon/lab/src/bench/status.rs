@@ -11,10 +11,15 @@ pub(crate) const ASSEMBLES_WITHIN: Duration = Duration::from_secs(90);
 /// The cluster as one of its nodes sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ClusterStatus {
+    /// The cluster's public name, derived from its passphrase.
     pub cluster: String,
+    /// The ID of the Raft group.
     pub group: serde_json::Value,
+    /// The group's epoch, which each recovery raises.
     pub epoch: serde_json::Value,
+    /// The Raft term.
     pub term: serde_json::Value,
+    /// The revision of the answering node's replica.
     pub revision: serde_json::Value,
     /// The leader's name.
     pub leader: Option<String>,
@@ -24,16 +29,22 @@ pub struct ClusterStatus {
     pub roster: usize,
     /// The names of the voters.
     pub voters: Vec<String>,
+    /// All the nodes that it knows, also those that are down.
     pub nodes: Vec<NodeStatus>,
 }
 
 /// One node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct NodeStatus {
+    /// The name of its Node object.
     pub name: String,
+    /// Its peer ID.
     pub id: serde_json::Value,
+    /// The addresses that it announces.
     pub addresses: Vec<String>,
+    /// Whether the node is Ready.
     pub ready: bool,
+    /// `leader`, `voter` or `follower` (a non-voting replica), or else a word for a node that is down, such as `gone`.
     pub role: String,
     pub(crate) revision: serde_json::Value,
 }

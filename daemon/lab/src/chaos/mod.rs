@@ -57,6 +57,7 @@ pub struct Run {
 }
 
 impl Run {
+    /// A run that takes `steps` under these workloads, and writes its report into `dir`.
     #[must_use]
     pub fn new(seed: u64, steps: Vec<Step>, workloads: Vec<WorkloadName>, dir: PathBuf) -> Self {
         Self::of_stages(seed, steps.into_iter().map(Stage::from).collect(), workloads, dir)

@@ -24,6 +24,7 @@ pub(crate) enum Verdict {
     Interrupted,
 }
 
+/// The result of a chaos run: its settings, its faults and the verdict.
 #[derive(Debug, Serialize)]
 pub struct Report {
     pub(crate) verdict: Verdict,
@@ -133,6 +134,7 @@ impl Report {
         }
     }
 
+    /// Whether the run ended with the verdict "passed".
     #[must_use]
     pub fn has_passed(&self) -> bool {
         self.verdict == Verdict::Passed

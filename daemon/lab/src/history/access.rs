@@ -63,8 +63,10 @@ impl Trust {
 /// A complete response.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Answer {
+    /// The HTTP status.
     pub code: u16,
     pub(crate) warnings: Vec<String>,
+    /// The body, parsed as JSON.
     pub body: Value,
 }
 

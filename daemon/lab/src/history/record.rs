@@ -94,6 +94,7 @@ impl Action {
 /// The outcome of an action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "lowercase")]
+#[expect(missing_docs, reason = "each variant's comment explains its fields")]
 pub enum Outcome {
     /// A write that was acknowledged as committed. A deletion may return no version.
     Ordered { version: Option<Version> },

@@ -6,11 +6,14 @@ use super::record::{Entry, History, Outcome};
 /// The operations of a history, by outcome.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tally {
+    /// Writes that were acknowledged as committed.
     pub ordered: usize,
     pub(crate) kept: usize,
     pub(crate) refused: usize,
     pub(crate) unknown: usize,
+    /// Gets and lists, whatever their outcome.
     pub reads: usize,
+    /// The history's watch entries.
     pub events: usize,
     pub(crate) faults: usize,
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 /// A node, by its role in the cluster at the time of the fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Who {
+    /// The current Raft leader.
     Leader,
     /// The others in order, from 0.
     Other(usize),

@@ -137,8 +137,11 @@ impl Fitting {
 /// Faults that are in effect together, and what follows them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
+    /// Injected at the start of the step.
     pub faults: Vec<Fault>,
+    /// How long the faults stay in effect.
     pub holds: Duration,
+    /// The pause between healing them and the next step.
     pub calm: Duration,
     /// Whether the cluster must recover before the next step.
     pub whole: bool,
@@ -153,7 +156,9 @@ impl From<Step> for Stage {
 /// What is done in one trial.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
+    /// What the nodes need for these faults before their daemons start.
     pub fitting: Fitting,
+    /// In the order of execution.
     pub steps: Vec<Step>,
 }
 

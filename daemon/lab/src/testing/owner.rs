@@ -62,6 +62,7 @@ impl Desktop {
         Ok(std::fs::read(self.stand_in("slow"))?.len())
     }
 
+    /// Sets whether `systemctl is-system-running` answers `stopping`.
     pub fn set_shutting_down(&self, stopping: bool) -> Result<()> {
         self.set_flag("stopping", stopping)
     }

@@ -14,7 +14,9 @@ const MAX_REQUESTED: usize = 1000;
 /// The manager of what was set by those that are not told apart any more.
 const ANCIENT: &str = "ancient-changes";
 
+/// The `operation` of a `managedFields` entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "mirrors Kubernetes' ManagedFieldsOperationType")]
 pub enum Operation {
     Apply,
     Update,
@@ -23,10 +25,13 @@ pub enum Operation {
 /// Who writes, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Author {
+    /// The field manager's name.
     pub name: String,
+    /// `Apply` for server-side apply, `Update` for any other write.
     pub operation: Operation,
     /// Of a part with a path of its own; empty for the object.
     pub subresource: String,
+    /// The group and version that the write used.
     pub api_version: String,
 }
 

@@ -70,10 +70,13 @@ pub struct Conflicts {
     pub(crate) count: usize,
 }
 
+/// Why a server-side apply failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
+    /// The input's structure does not allow a merge.
     #[error("{0}")]
     Malformed(#[from] Malformed),
+    /// It would change fields that other managers own, and is not forced.
     #[error("{}", message(.0))]
     Conflicts(Conflicts),
 }
@@ -101,6 +104,7 @@ fn message(Conflicts { shown, count }: &Conflicts) -> String {
 
 /// A write by one author.
 pub struct Writing<'a> {
+    /// The field manager that writes.
     pub author: &'a Author,
     /// The object's type.
     pub of: Option<Node<'a>>,
@@ -342,7 +346,9 @@ enum Change {
 /// Whether whoever applies takes fields from others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Force {
+    /// Conflicting fields pass to the applier.
     Yes,
+    /// A conflict fails the apply.
     No,
 }
 

@@ -157,10 +157,12 @@ impl Version {
         &self.published
     }
 
+    /// Where objects hold their scale; `None` without the `scale` subresource.
     pub fn scale(&self) -> Option<&Paths> {
         self.scale.as_ref()
     }
 
+    /// Whether the CRD is being deleted.
     pub fn is_terminating(&self) -> bool {
         self.is_terminating
     }

@@ -11,7 +11,9 @@ pub const MEDIA: &str = "text/plain; version=0.0.4; charset=utf-8";
 pub enum Kind {
     /// It only grows.
     Counter,
+    /// It can rise and fall.
     Gauge,
+    /// Observations, counted in cumulative buckets.
     Histogram,
 }
 
@@ -30,6 +32,7 @@ impl Page {
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
+    /// Appends one sample's line, with the label values escaped.
     pub fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
         self.0.push_str(name);
         for (at, (label, text)) in labels.iter().enumerate() {
@@ -47,6 +50,7 @@ impl Page {
         self.sample(name, &[], value);
     }
 
+    /// The page in Prometheus' text format.
     pub fn into_text(self) -> String {
         self.0
     }

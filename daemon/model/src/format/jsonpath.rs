@@ -184,6 +184,7 @@ enum Piece {
 }
 
 impl Template {
+    /// Parses text with `{path}` and `{"literal"}` parts. `range` loops are rejected.
     pub fn parse(text: &str) -> anyhow::Result<Self> {
         let mut pieces = Vec::new();
         let mut rest = text;
@@ -203,6 +204,7 @@ impl Template {
         Ok(Self(pieces))
     }
 
+    /// Renders the template for `value`. Several matches of a path are joined by spaces.
     pub fn fill(&self, value: &Value) -> String {
         let piece = |piece: &Piece| match piece {
             Piece::Text(literal) => literal.clone(),

@@ -21,6 +21,7 @@ pub(crate) static KINDS: LazyLock<Vec<Arc<Kind>>> = LazyLock::new(|| {
     definitions.iter().flat_map(definition::kinds_of).map(Arc::new).collect()
 });
 
+/// Whether it is one of the Argo kinds that are served without a CRD.
 pub fn is_built_in(kind: &Kind) -> bool {
     kind.group == GROUP && KINDS.iter().any(|ours| ours.plural == kind.plural)
 }

@@ -102,6 +102,7 @@ pub struct Kinds {
 }
 
 impl Kinds {
+    /// Serves the built-in kinds, and those that the CRDs in `view` define.
     pub fn new(view: View) -> Self {
         Self { view, last: Arc::default(), reading: Arc::default() }
     }

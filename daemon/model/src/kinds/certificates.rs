@@ -6,7 +6,9 @@ use crate::{table, validate};
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use serde_json::{Value, json};
 
+/// The API group of certificate signing requests.
 pub const GROUP: &str = "certificates.k8s.io";
+/// The only kind that is served in [`GROUP`].
 pub const KIND: &str = "CertificateSigningRequest";
 
 const STRATEGY: Strategy = Strategy::USUAL

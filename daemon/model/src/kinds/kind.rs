@@ -16,17 +16,27 @@ use std::ops::Deref;
 pub struct Names {
     /// Empty for the core group.
     pub group: String,
+    /// Without the group: `v1`.
     pub version: String,
+    /// As in an object's `kind`: `Deployment`.
     pub kind: String,
     /// The kind of a list of its objects.
     pub list: String,
+    /// The resource's name in URLs: `deployments`.
     pub plural: String,
+    /// In lower case: `deployment`.
     pub singular: String,
+    /// Abbreviations that clients accept: `deploy`.
     pub short_names: Vec<String>,
+    /// The groups of resources that include it, such as `all`.
     pub categories: Vec<String>,
+    /// Whether its objects are in namespaces.
     pub scope: Scope,
+    /// Whether its objects are also stored as desired state.
     pub keeping: Keeping,
+    /// Its verbs, and its rules for updates and deletion.
     pub strategy: Strategy,
+    /// Those that are served below an object's path.
     pub subresources: Vec<Subresource>,
     /// What field selectors may name beside name and namespace.
     pub fields: Vec<Field>,
@@ -102,6 +112,7 @@ impl Kind {
         Resource::new(group, &self.plural)
     }
 
+    /// The store's key for an object of this kind.
     pub fn key(&self, namespace: &str, name: &str) -> Key {
         Key::new(self.resource(), namespace, name)
     }
@@ -111,10 +122,12 @@ impl Kind {
         group_version(&self.group, &self.version)
     }
 
+    /// Whether its objects are in namespaces.
     pub fn is_namespaced(&self) -> bool {
         self.scope == Scope::Namespaced
     }
 
+    /// Whether the subresource is served for this kind.
     pub fn has(&self, subresource: Subresource) -> bool {
         self.subresources.contains(&subresource)
     }
@@ -127,6 +140,7 @@ impl Kind {
         }
     }
 
+    /// Whether it has this group and kind, in any version.
     pub fn is(&self, group: &str, kind: &str) -> bool {
         self.group == group && self.kind == kind
     }
@@ -212,6 +226,7 @@ impl Kind {
         table::whole(self.columns.clone().into(), objects.into_iter().map(row).collect(), metadata)
     }
 
+    /// Fills in what a new object starts with, such as its status.
     pub fn begin(&self, object: &mut Value) {
         match self.by() {
             Ok(entry) => (entry.begin)(object),
@@ -219,6 +234,7 @@ impl Kind {
         }
     }
 
+    /// Sets the defaults of unset fields.
     pub fn default(&self, object: &mut Value) {
         match self.by() {
             Ok(entry) => (entry.default)(object),
@@ -262,10 +278,12 @@ impl Kind {
         validate::metadata::check(|name| self.check_name(name), object, problems);
     }
 
+    /// Adds a problem if `prefix` is not a valid `metadata.generateName` for this kind.
     pub fn check_generate_name(&self, prefix: &str, problems: &mut Problems) {
         validate::metadata::check_generate_name(|name| self.check_name(name), prefix, problems);
     }
 
+    /// Round-trips the object through its Kubernetes type, which drops unknown fields. For a CRD's kind, only the metadata.
     pub fn decode(&self, object: &Value) -> Result<Value, String> {
         match self.by() {
             Ok(entry) => (entry.decode)(object),

@@ -46,6 +46,7 @@ pub const METRICS_GROUP: &str = "metrics.k8s.io";
 
 /// A part of an object with a path of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "named as Kubernetes' subresources")]
 pub enum Subresource {
     Status,
     Approval,
@@ -63,6 +64,7 @@ pub enum Subresource {
 }
 
 impl Subresource {
+    /// The segment that follows the object's name in a URL.
     pub fn name(self) -> &'static str {
         match self {
             Self::Status => "status",
@@ -82,7 +84,9 @@ impl Subresource {
     }
 }
 
+/// Whether a kind's objects are in namespaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "mirrors Kubernetes' ResourceScope")]
 pub enum Scope {
     Namespaced,
     Cluster,
@@ -91,7 +95,9 @@ pub enum Scope {
 /// Whether what clients write of a kind is intent, kept on every desktop, or exists in the ordered state alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keeping {
+    /// Also stored as desired state, so it can be written without quorum.
     Intent,
+    /// Only in the committed state, so writes need quorum.
     Ordered,
 }
 
@@ -186,6 +192,7 @@ pub(crate) struct Twin {
     pub validate_new: fn(&Value, &mut Problems),
 }
 
+/// The `apiVersion`: `group/version`, or the version alone for the core group.
 pub fn group_version(group: &str, version: &str) -> String {
     match group {
         "" => version.to_owned(),

@@ -20,6 +20,7 @@ pub enum Propagation {
 /// One kind's rules for requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Strategy {
+    /// The verbs that are served, as discovery lists them.
     pub verbs: &'static [&'static str],
     /// Whether a `PUT` need not say which revision it replaces.
     pub updates_unconditionally: bool,

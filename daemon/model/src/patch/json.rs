@@ -18,6 +18,7 @@ const DEPTH: usize = 128;
 /// How often it is looked at anew how deep an object is, that may be too deep by what was moved in it.
 const LOOKS: usize = 16;
 
+/// A parsed JSON Patch (RFC 6902).
 pub struct JsonPatch(json_patch::Patch);
 
 impl JsonPatch {

@@ -22,14 +22,18 @@ const ACCEPTED_OF_PARTS: &str =
 
 /// A patch as it came, ready to be applied to one version of an object after another.
 pub enum Patch {
+    /// A JSON Patch (RFC 6902).
     Json(JsonPatch),
+    /// A JSON merge patch (RFC 7386).
     Merge(Value),
+    /// A strategic merge patch, which merges lists by their keys.
     Strategic(Value),
     /// Server-side apply: the fields that one manager wishes for.
     Apply(Value),
 }
 
 impl Patch {
+    /// Parses a request body by its media type. Also returns the paths of duplicate fields.
     pub fn parse(media: &str, bytes: &[u8]) -> Result<(Self, Vec<String>), ApiError> {
         Self::parse_as(media, bytes, Typing::Unknown)
     }

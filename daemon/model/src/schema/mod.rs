@@ -63,6 +63,7 @@ pub struct Definitions {
     pub reviews: Vec<(&'static Review, String)>,
 }
 
+/// Generates the OpenAPI schemas of the built-in kinds and the reviews.
 pub fn definitions() -> Definitions {
     let settings = SchemaSettings::draft2020_12().with(|settings| {
         settings.definitions_path = "/components/schemas".into();

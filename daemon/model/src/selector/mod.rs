@@ -46,6 +46,7 @@ impl Selector {
         Ok(Self { labels, fields: parse_fields(kind, fields)? })
     }
 
+    /// Whether it has no requirements, and so matches every object.
     pub fn is_empty(&self) -> bool {
         self.labels.is_empty() && self.fields.is_empty()
     }
@@ -55,6 +56,7 @@ impl Selector {
         self.fields.is_empty()
     }
 
+    /// Whether the object meets all label and field requirements.
     pub fn matches(&self, object: &Value) -> bool {
         let labels = object.pointer("/metadata/labels");
         let label = |key: &str| labels.and_then(|labels| labels.get(key)?.as_str());

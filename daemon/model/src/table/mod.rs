@@ -70,6 +70,7 @@ pub(crate) const fn wide(name: &'static str) -> Column {
 
 /// What comes with a row beside its cells (`includeObject` of the request).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "mirrors Kubernetes' IncludeObjectPolicy")]
 pub enum RowObject {
     None,
     Metadata,

@@ -83,6 +83,7 @@ pub(crate) const AUTOSCALER: &[Column] = &[
     column("Age"),
 ];
 
+/// The table cells of a HorizontalPodAutoscaler.
 pub fn autoscaler(object: &Value, now: Timestamp) -> Vec<Value> {
     let about = |field: &str| text(object, &format!("/spec/scaleTargetRef/{field}")).to_owned();
     let count = |pointer: &str| int(object, pointer).map(|count| count.to_string());

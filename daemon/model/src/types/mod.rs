@@ -70,6 +70,7 @@ pub(crate) struct List {
     pub merged: Elements,
 }
 
+/// How a merge tells a list's elements apart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Elements {
     /// Not at all: the list is one value.
@@ -147,6 +148,7 @@ impl<'a> Node<'a> {
         }
     }
 
+    /// The type of a list's elements; `None` if it is unknown or this is no list.
     pub fn items(self) -> Option<Self> {
         match self.of {
             Type::List { items, .. } => self.at(*items, None),

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 /// What one type says of itself and of its fields.
 #[derive(Debug, Default)]
 pub struct TypeRules {
+    /// Whether a value of the type is owned and replaced as a whole.
     pub is_atomic: bool,
     fields: HashMap<&'static str, FieldRules>,
 }
@@ -15,17 +16,24 @@ pub struct TypeRules {
 pub struct FieldRules {
     /// The keys by which server-side apply tells elements apart.
     pub map_keys: Vec<&'static str>,
+    /// Server-side apply tells the list's elements apart by their values.
     pub is_set: bool,
+    /// Server-side apply treats the field as one value.
     pub is_atomic: bool,
+    /// Server-side apply merges it field by field, although its type is atomic.
     pub is_granular: bool,
     /// Whether a strategic merge patch merges the list, and by which key: none for a set of plain values.
     pub merge: Option<Option<&'static str>>,
+    /// A strategic merge patch drops the keys that it does not name.
     pub retains_keys: bool,
+    /// A strategic merge patch replaces the field as a whole.
     pub is_replaced: bool,
+    /// The value that the field has when it is omitted.
     pub default: Option<&'static str>,
 }
 
 impl TypeRules {
+    /// The rules of a field; the default ones if the table does not list it.
     pub fn field(&self, name: &str) -> FieldRules {
         self.fields.get(name).cloned().unwrap_or_default()
     }

@@ -3,6 +3,7 @@
 use gaggle_sched::scheduler::quantity;
 use serde_json::Value;
 
+/// Kubernetes' error message for a malformed quantity.
 pub const FORM: &str =
     "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'";
 

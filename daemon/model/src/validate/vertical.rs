@@ -41,6 +41,7 @@ pub(crate) fn autoscaler(object: &Value, problems: &mut Problems) {
     }
 }
 
+/// Validates an in-place change of a pod's resources from `old` to `new`.
 pub fn resize(new: &PodSpec, old: &PodSpec, problems: &mut Problems) {
     if qos_class(new) != qos_class(old) {
         problems.invalid(

@@ -15,9 +15,12 @@ use std::net::Ipv4Addr;
 
 const MDNS_PORT: u16 = 5353;
 
+/// A host firewall whose rules gaggle can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Firewall {
+    /// Uncomplicated Firewall, as on Ubuntu.
     Ufw,
+    /// firewalld, as on Fedora.
     Firewalld,
 }
 
@@ -51,6 +54,7 @@ impl fmt::Display for Firewall {
 }
 
 impl Openings {
+    /// Only these TCP ports, without mDNS or address ranges.
     pub fn ports(firewall: Firewall, tcp_ports: &[u16]) -> Self {
         Self {
             firewall,
@@ -68,6 +72,7 @@ impl Openings {
         Self { mdns: true, ranges, ..Self::ports(firewall, tcp_ports) }
     }
 
+    /// Whether nothing needs to be opened.
     pub fn is_empty(&self) -> bool {
         self.tcp_ports.is_empty() && !self.mdns && self.ranges.is_empty()
     }

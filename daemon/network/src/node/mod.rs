@@ -32,17 +32,23 @@ use tokio::task::JoinSet;
 /// Pods that wait for their rules; more wait for a place.
 const RELOADS_WAITING: usize = 64;
 
+/// What a node's pod network starts with.
 pub struct Config {
+    /// This node's name.
     pub node: String,
+    /// This node's peer ID, which seeds the choice of its subnet and breaks ties.
     pub peer: String,
     /// Where the node's subnet is saved.
     pub file: PathBuf,
     /// Where the node's API listens.
     pub api: SocketAddr,
+    /// The local replica.
     pub view: View,
     /// The other nodes.
     pub peers: watch::Receiver<Vec<Peer>>,
+    /// Opens the tunnel's connections to other nodes.
     pub carrier: Arc<dyn Carrier>,
+    /// Receives the Events to emit.
     pub notes: mpsc::Sender<Note>,
     /// Receives the labels that the node must announce. It is also notified when [`Network::outage`] changes.
     pub labels: watch::Sender<BTreeMap<String, String>>,
@@ -119,10 +125,12 @@ impl Network {
         lock(&self.pods.outage).clone().filter(|_| self.pods.disabled.get().is_none())
     }
 
+    /// A handle for probing what pods on this node can reach.
     pub fn path_check(&self) -> PathCheck {
         self.path_check.clone()
     }
 
+    /// The agent's interface to the pod network.
     pub fn pods(&self) -> Arc<dyn PodNetwork> {
         self.pods.clone()
     }

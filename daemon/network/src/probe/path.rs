@@ -16,9 +16,11 @@ use tokio::sync::watch;
 /// How many other nodes' own addresses are tried for [`Target::Lan`].
 const LAN_HOSTS: usize = 3;
 
+/// The destination of a probe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
+    /// The pods' nameserver.
     Dns,
     /// The Service `default/kubernetes`.
     Api,
@@ -28,12 +30,16 @@ pub enum Target {
     Node(String),
 }
 
+/// The result of testing one path from a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
+    /// The destination that was tried.
     pub target: Target,
+    /// Whether it answered.
     pub is_reached: bool,
 }
 
+/// Tests what a pod on this node can reach, from a temporary network namespace.
 #[derive(Clone)]
 pub struct PathCheck {
     pods: Arc<Pods>,

@@ -46,6 +46,7 @@ fn ended_containers(pod: &Object) -> Vec<&str> {
 }
 
 impl PodLogs {
+    /// Starts the task that stores the logs of this node's finished pods. `live` reads them from the containers.
     pub fn start(storage: Arc<Storage>, live: Arc<dyn PodStreams>) -> Arc<Self> {
         let logs = Arc::new(Self { storage, live, backlog: Mutex::default() });
         tasks::spawn("log storage", logs.clone().run());

@@ -33,6 +33,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(20);
 const OPEN_PIECES_WITHIN: Duration = Duration::from_secs(3);
 const LOG_FILE: &str = "mounts.log";
 
+/// The daemon's handle on the mount process, which serves pods' volumes through FUSE.
 pub struct PodMounts {
     storage: Arc<Storage>,
     socket: Socket,
@@ -43,6 +44,7 @@ pub struct PodMounts {
 }
 
 impl PodMounts {
+    /// Listens for the mount process, and starts the periodic check of the mounts.
     pub fn start(storage: Arc<Storage>) -> io::Result<Arc<Self>> {
         let (served, started) = (storage.clone(), Instant::now());
         Socket::new(&storage.config.dir, DAEMON_SOCKET)?.listen(move |stream| {

@@ -8,10 +8,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// A fault and its place in the schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
+    /// Virtual time from the start of the run.
     pub at: Duration,
+    /// How long until it is healed.
     pub lasts: Duration,
+    /// The fault to inject.
     pub what: What,
 }
 
@@ -23,6 +27,7 @@ pub enum Who {
     Leader,
 }
 
+/// The kinds of fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum What {
     /// The process ends.
@@ -31,10 +36,13 @@ pub enum What {
     PowerCut(BTreeSet<usize>),
     /// The power goes in the middle of a write, so many flushes from now.
     CutInAWrite(Who, u32),
+    /// These nodes are partitioned from the others.
     Partition(BTreeSet<usize>),
+    /// One node is partitioned from the others.
     Isolate(Who),
     /// The others do not hear it, but it hears them; or the other way round.
     OneWay(Who, bool),
+    /// The network loses this many frames in a thousand.
     Loss(u64),
     /// Frames take up to so many milliseconds.
     SlowNetwork(u64),
@@ -44,6 +52,7 @@ pub enum What {
     Voters(BTreeSet<usize>),
     /// Leaders may not order.
     GateClosed(Who),
+    /// The node resigns, if it leads, and stays silent while the fault lasts.
     Resign(Who),
 }
 

@@ -15,23 +15,30 @@ const CONFIG_MAPS: Resource = Resource::fixed("configmaps");
 /// What must not be was.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
+    /// The invariant that was violated.
     pub rule: &'static str,
     pub(crate) what: String,
     pub(crate) at: Duration,
 }
 
+/// Counts of what happened in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     pub(crate) virtual_ms: u64,
     pub(crate) faults: BTreeMap<&'static str, u64>,
+    /// Writes that were acknowledged as committed.
     pub acknowledged: u64,
     pub(crate) refused: u64,
+    /// Writes whose outcome the client did not learn.
     pub unknown: u64,
     pub(crate) not_written: u64,
+    /// Terms that had a leader.
     pub terms: u64,
+    /// Successful changes of the voter set.
     pub voter_changes: u64,
     pub(crate) parts_taken: u64,
     pub(crate) parts_dropped: u64,
+    /// Times that a replica's watcher lost its change stream and had to read the whole state.
     pub whole_states: u64,
     pub(crate) listed_again: u64,
     pub(crate) healed_ms: u64,

@@ -40,6 +40,7 @@ const TICK: Duration = Duration::from_millis(100);
 /// A rule that is bent, to see that the checks notice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Bug {
+    /// No bug is injected.
     #[default]
     None,
     /// The disk says that votes and entries are flushed, and they are not.
@@ -53,13 +54,18 @@ pub enum Bug {
 /// All that a run depends on.
 #[derive(Clone, Debug)]
 pub struct Plan {
+    /// Seeds all random choices of the run.
     pub seed: u64,
+    /// The virtual time at which the faults end.
     pub until: Duration,
+    /// The schedule of faults.
     pub faults: Vec<Fault>,
+    /// The bug to inject, for a mutation test.
     pub bug: Bug,
 }
 
 impl Plan {
+    /// Draws 10 to 40 s of faults, with no injected bug.
     pub fn of_seed(seed: u64) -> Self {
         let mut random = Random::new(seed ^ 0x4a47_0000);
         let until = Duration::from_millis(random.within(10_000, 40_000));
@@ -70,6 +76,7 @@ impl Plan {
 /// What a failure looks like.
 #[derive(Clone, Debug)]
 pub struct Failure {
+    /// The invariant that failed, how and when.
     pub violation: Violation,
     /// What happened last.
     pub(crate) trace: Vec<String>,

@@ -33,6 +33,7 @@ pub const CLOCK_PPM: u64 = 100_000;
 /// A rule that is bent, to see that the checks notice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mutation {
+    /// No bug is injected.
     #[default]
     None,
     /// Half of the roster counts as more than half.
@@ -56,13 +57,19 @@ pub enum Mutation {
 /// All that a run depends on.
 #[derive(Clone, Debug)]
 pub struct Plan {
+    /// Seeds all random choices of the run.
     pub seed: u64,
+    /// The number of simulated nodes.
     pub nodes: usize,
     /// Until then things break.
     pub until: Micros,
+    /// The schedule of faults.
     pub faults: Vec<Fault>,
+    /// The bug to inject, for a mutation test.
     pub mutation: Mutation,
+    /// The bound on each clock's drift, in parts per million.
     pub clock_ppm: u64,
+    /// The run stops after this many events.
     pub max_steps: u64,
     /// Whether the cluster must come together in the end.
     pub liveness: bool,
@@ -97,26 +104,42 @@ impl Plan {
 /// What must not be was.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
+    /// The invariant that was violated.
     pub rule: &'static str,
     pub(crate) what: String,
     pub(crate) at_us: Micros,
 }
 
+/// Counts of what happened in one run, or in several.
 #[derive(Clone, Debug, Default)]
 pub struct Stats {
+    /// Events that were processed.
     pub steps: u64,
+    /// Messages that were sent, including lost ones.
     pub messages: u64,
+    /// The simulated time.
     pub virtual_ms: u64,
+    /// Injected faults, by kind.
     pub faults: BTreeMap<&'static str, u64>,
+    /// Elections that a node won.
     pub elections: u64,
+    /// Log entries that leaders with quorum appended.
     pub ordered: u64,
+    /// Checks that a leader which claims quorum has a majority behind it.
     pub checked: u64,
+    /// Changes of the voter set that leaders began.
     pub voter_changes: u64,
+    /// Proposed changes of the member list.
     pub roster_changes: u64,
+    /// Promises given to a node that bootstraps or recovers a group.
     pub promises: u64,
+    /// Bootstraps, and recoveries into a new epoch.
     pub foundings: u64,
+    /// Times that a node gave up its group for another.
     pub yields: u64,
+    /// Times that a node left the cluster.
     pub left: u64,
+    /// Evictions that were proposed to a leader.
     pub evicted: u64,
     /// Evictions that one group had decided and another one was told of.
     pub brought: u64,
@@ -124,17 +147,24 @@ pub struct Stats {
     pub needs_people: BTreeMap<&'static str, u64>,
     /// Runs in which too few were left of some roster that somebody knew, and the cluster came together all the same.
     pub came_together_with_few: u64,
+    /// Times that a leader dropped its leases and stepped aside.
     pub steps_aside: u64,
     /// How long after the last fault the cluster was one, at most.
     pub healed_ms: u64,
     /// With work: changes of objects, clients' writes that were ordered and kept, documents that were adopted, edits that
     /// contradicted each other, containers that were started, pods that were offered to another group.
     pub changes: u64,
+    /// Clients' writes that were acknowledged as committed.
     pub acknowledged: u64,
+    /// Clients' writes that were stored locally, not yet committed.
     pub kept: u64,
+    /// Successful commits of offline writes.
     pub adopted: u64,
+    /// `ConflictingEdits` Events.
     pub conflicts: u64,
+    /// Containers that were started.
     pub started: u64,
+    /// Pods that were offered to another group.
     pub offered: u64,
 }
 

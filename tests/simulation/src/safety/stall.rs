@@ -7,7 +7,9 @@ use super::world::{Event, World, name};
 /// All voters stall at once.
 #[derive(Clone, Copy, Debug)]
 pub struct Stall {
+    /// The virtual time at which the stall begins.
     pub at: Micros,
+    /// How long the voters stay stalled.
     pub lasts: Micros,
     /// Without it, a majority of the members is enough for a new epoch. That bends the rule, to see that the check notices.
     pub needs_consent: bool,

@@ -42,7 +42,9 @@ use std::rc::Rc;
 pub struct Load {
     /// How long, on average, until some client writes again.
     pub every: Micros,
+    /// The maximum number of client writes in a run.
     pub writes: usize,
+    /// The bug to inject, for a mutation test.
     pub bug: Bug,
 }
 
@@ -55,6 +57,7 @@ impl Default for Load {
 /// A rule that is bent, to see that the checks notice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Bug {
+    /// No bug is injected.
     #[default]
     None,
     /// The store takes every write, whatever it was made for.

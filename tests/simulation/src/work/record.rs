@@ -7,27 +7,39 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What a client did, for people and for the checks.
 #[derive(Debug)]
 pub struct Op {
+    /// The index of the node that took the request.
     pub node: usize,
+    /// The object that was written.
     pub key: Key,
+    /// The kind of write.
     pub what: Did,
     /// Fields that nobody sets twice to the same, and what was there before as far as the write knew.
     pub fields: BTreeMap<&'static str, String>,
+    /// The earlier values of `fields`, in the version that the write was based on.
     pub saw: BTreeMap<&'static str, String>,
+    /// What the client was told.
     pub outcome: Outcome,
     /// Who had it when it was acknowledged, and how often each had lost everything by then.
     pub holders: Vec<(usize, u32)>,
 }
 
+/// The kind of a client's write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Did {
+    /// Creation of an object.
     Create,
+    /// A change to fields of an object.
     Edit,
+    /// Deletion of an object.
     Delete,
 }
 
+/// How a client's write ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
+    /// Still in progress.
     Open,
+    /// Acknowledged as committed.
     Ordered,
     /// With a warning: it is in the documents of the desktop.
     Kept,
@@ -46,6 +58,7 @@ impl Outcome {
 /// Every client's writes.
 #[derive(Default)]
 pub struct Record {
+    /// In the order in which they began.
     pub ops: Vec<Op>,
 }
 

@@ -46,6 +46,7 @@ pub struct PodCgroup {
 }
 
 impl PodCgroup {
+    /// The parent cgroup of this cluster's pods. Nothing is created yet.
     pub fn of(cluster: &str) -> Self {
         // A hyphen would nest a slice.
         let name = format!("gaggle_{}", cluster.replace(|c: char| !c.is_ascii_alphanumeric(), ""));

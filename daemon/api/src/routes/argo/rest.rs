@@ -25,6 +25,7 @@ const VERSION: &str = concat!("v3.7.0+gaggle-", env!("CARGO_PKG_VERSION"));
 /// Its paths overlap with those of Kubernetes, so it has Argo's own port.
 pub const REST_PORT: u16 = gaggle_base::network::ARGO_PORT;
 
+/// Serves Argo Server's REST API on top of `api`. Requests need a token that `tokens` accepts.
 pub fn rest_router(api: Router, tokens: Arc<dyn Authenticate>) -> Router {
     Router::new().fallback(answer).with_state(api).layer(from_fn_with_state(tokens, require_token))
 }

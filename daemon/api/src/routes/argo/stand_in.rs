@@ -33,8 +33,11 @@ const LABEL: &str = "gaggle.dev/built-in";
 /// What this node serves on [`REST_PORT`]. As an extension of the API's router, it enables the stand-in.
 #[derive(Clone)]
 pub struct ArgoServer {
+    /// Answers Argo's REST requests.
     pub router: Router,
+    /// For the TLS handshake of each connection.
     pub tls: Arc<rustls::ServerConfig>,
+    /// Cancelled to end the connections.
     pub stop: CancellationToken,
 }
 

@@ -11,6 +11,7 @@ pub enum Damage {
     Cut(u64),
     /// Inversion of 512 bytes from this offset.
     Flip(u64),
+    /// Deletion of the file.
     Remove,
 }
 

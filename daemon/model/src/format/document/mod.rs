@@ -19,13 +19,16 @@ const MAX_DEPTH: usize = 128;
 /// Duplicate keys that are reported for one document.
 const MAX_DUPLICATES: usize = 32;
 
+/// One parsed YAML or JSON document.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Document {
+    /// The contents, as JSON.
     pub value: Value,
     /// Keys that appear more than once in a map. `value` holds the last.
     pub duplicates: Vec<Duplicate>,
 }
 
+/// A key that a map repeats.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Duplicate {
     /// As in `spec.containers[0].name`.
@@ -48,12 +51,15 @@ impl Document {
     }
 }
 
+/// A syntax error in one document of the input.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("document {document} is not valid {format}: {why}")]
 pub struct Error {
     /// Counted from 1.
     pub(crate) document: usize,
+    /// `JSON` or `YAML`.
     pub format: &'static str,
+    /// The parser's explanation.
     pub why: String,
 }
 

@@ -9,6 +9,7 @@ pub struct Text<'a> {
     pub(super) is_damaged: bool,
 }
 
+/// Decodes UTF-8, or UTF-16 with a byte order mark. Fails if the text contains NUL.
 pub fn decode(bytes: &[u8]) -> Result<Text<'_>, String> {
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
@@ -36,6 +37,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Text<'static> {
 }
 
 impl Text<'_> {
+    /// The text, without a byte order mark and with U+FFFD for invalid bytes.
     pub fn as_str(&self) -> &str {
         &self.text
     }

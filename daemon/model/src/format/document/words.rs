@@ -10,7 +10,9 @@ pub struct Words(pub(super) Value);
 /// One step of the path to a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step<'a> {
+    /// A key of a map.
     Field(&'a str),
+    /// An index into a list.
     Item(usize),
 }
 
@@ -24,6 +26,7 @@ pub(crate) enum Wanted {
 }
 
 impl Words {
+    /// Whether the document has no such words.
     pub fn is_empty(&self) -> bool {
         self.0.is_null()
     }

@@ -22,6 +22,7 @@ use super::{Problems, metadata, names, volume};
 use crate::value::{flag, int, is_set, items, text};
 use serde_json::Value;
 
+/// Validates a Pod's spec.
 pub fn pod(object: &Value, problems: &mut Problems) {
     spec("spec", object.get("spec").unwrap_or(&Value::Null), problems);
     let policy = text(object, "/spec/restartPolicy");
