@@ -8,7 +8,6 @@ pub mod comparison;
 pub mod corpus;
 pub mod engine;
 pub mod figures;
-pub mod history;
 pub mod kubernetes;
 pub mod layers;
 pub mod network;

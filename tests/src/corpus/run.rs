@@ -2,9 +2,9 @@
 
 use super::case::Case;
 use super::{Row, Unit, namespaces, said, stand_ins, stories};
-use crate::history::access::Access;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use gaggle_lab::bench::{Bench, Desktop, Outcome as Ran, Running};
+use gaggle_lab::history::access::Access;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
