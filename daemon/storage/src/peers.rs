@@ -296,11 +296,8 @@ impl Storage {
     }
 
     /// Answers another node's requests until the connection ends or falls idle.
-    pub async fn serve_node(&self, node: NodeId, link: Box<dyn Connection>) -> io::Result<()> {
-        self.answer(Some(node), link).await
-    }
-
-    async fn answer(&self, peer: Option<NodeId>, mut link: Link) -> io::Result<()> {
+    pub async fn serve_node(&self, node: NodeId, mut link: Box<dyn Connection>) -> io::Result<()> {
+        let peer = Some(node);
         loop {
             match read(&mut link).await? {
                 Call::Put(hash, size) => {
