@@ -117,8 +117,7 @@ impl<'a> Lab<'a> {
         let up = Up { environment, ..Up::default() };
         let busybox = bench.image(&Image::busybox())?;
         bench.each(|node| node.load(&busybox).and_then(|()| node.own_disk(DISK_MEGABYTES)))?;
-        bench.each(|node| node.start_daemon(&up))?;
-        bench.assembled(&Vec::from_iter(1..=NODES))?;
+        bench.up_with(&Vec::from_iter(1..=NODES), &up)?;
         let mut lab = Self { bench, up, pace, seed: Seed::new(1), users: Vec::new() };
         let data = lab.home().data_dir();
         let accounts = lab.shell(&format!(

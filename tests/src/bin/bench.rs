@@ -175,8 +175,7 @@ fn up(arguments: UpArguments) -> Result<ExitCode> {
             eprintln!("bench: the nodes can see {}: {error:#}", dir.display());
         }
     }
-    let image = bench.image(&Image::busybox())?;
-    bench.each(|desktop| desktop.load(&image))?;
+    bench.load(&Image::busybox())?;
     if !arguments.engines_only {
         bench.each(|desktop| desktop.start_daemon(&start))?;
         bench.assembled(&(1..=arguments.desktops).collect::<Vec<_>>())?;

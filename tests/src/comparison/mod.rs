@@ -114,8 +114,7 @@ pub fn time(
 ) -> Result<Times> {
     let config = BenchConfig { binary, engines: contender.engines(), ..BenchConfig::desktops(nodes) };
     let bench = Bench::new(config)?;
-    let image = bench.image(&Image::busybox())?;
-    bench.each(|desktop| desktop.load(&image))?;
+    bench.load(&Image::busybox())?;
     contender.assemble(&bench)?;
     let race = Race { bench: &bench, contender };
     let mut times = Times::new();

@@ -1,7 +1,7 @@
 //! Desktops become a cluster: at once, one by one, apart and together again, and only those who know the passphrase.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, Up, on_bench};
+use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, Up, on_bench, on_cluster};
 use gaggle_lab::testing::kube::pod_on;
 use std::time::Duration;
 
@@ -88,8 +88,7 @@ fn full_desktops_join_one_by_one_and_leave_one_by_one() {
 
 #[test]
 fn full_leaving_waits_for_pods_that_end_slowly_and_leaves_no_container() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let two = bench.desktop(2);
         two.apply(&pod_on("done", Some("d2"), "busybox", "echo done"))?;
         two.pod_in("done", &["Succeeded"])?;
@@ -117,8 +116,7 @@ fn full_a_bare_up_rejoins() {
         same_group(&before, &bench.assembled(&[1, 2, 3])?)?;
 
         bench.desktop(3).power_cut()?;
-        bench.desktop(3).on()?;
-        bench.desktop(3).restart_daemon()?;
+        bench.desktop(3).boot()?;
         same_group(&before, &bench.assembled(&[1, 2, 3])?)?;
 
         bench.each(Desktop::crash)?;
@@ -167,8 +165,7 @@ fn a_remembered_or_named_peer_needs_no_multicast() {
         for desktop in bench.desktops() {
             desktop.exec("iptables -A OUTPUT -d 224.0.0.0/4 -j DROP")?.ok()?;
         }
-        bench.desktop(1).start_daemon(&Up::default())?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &Up::default())?;
         let peer = format!("--peer={}:7474", bench.desktop(1).address());
         bench.desktop(2).start_daemon(&Up::default().arg(peer))?;
         bench.assembled(&[1, 2])?;

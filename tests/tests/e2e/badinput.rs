@@ -2,13 +2,12 @@
 
 use crate::scenario::{self, Scenario, scenarios};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, on_bench};
+use gaggle_lab::bench::{Bench, Desktop, on_cluster};
 use gaggle_lab::testing::kube::{as_yaml, pod};
 
 /// A cluster of two; afterwards the same daemons must still be one, without a panic and without swollen memory.
 fn unharmed(scenarios: &[Scenario]) {
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         let daemons: Vec<_> = bench.desktops().iter().map(|desktop| desktop.daemon().pid()).collect();
         for &one in scenarios {
             scenario::run(bench, one)?;

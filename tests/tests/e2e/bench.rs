@@ -38,8 +38,7 @@ fn full_cuts_and_heals() {
 #[test]
 fn full_containers_live_and_die_with_their_desktop() {
     with_bench(engines(2), |bench| {
-        let image = bench.image(&Image::named(&["busybox:latest", "nginx:1.14.2"]))?;
-        bench.each(|desktop| desktop.load(&image))?;
+        bench.load(&Image::named(&["busybox:latest", "nginx:1.14.2"]))?;
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         one.docker("run -d --name gone busybox sleep 1000")?.ok()?;
         two.docker("run -d --name stays --restart always nginx:1.14.2 sleep 1000")?.ok()?;

@@ -1,7 +1,7 @@
 //! Other projects' clients against a cluster: Argo's Python SDK, Hera and Snakemake.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Desktop, on_bench, poll};
+use gaggle_lab::bench::{Desktop, on_bench, on_cluster, poll};
 use gaggle_lab::testing::kube::node_of;
 use serde_json::Value;
 use std::path::Path;
@@ -13,8 +13,7 @@ const PATIENCE: Duration = Duration::from_secs(180);
 #[test]
 fn full_argos_sdk_and_hera_list_stream_and_download() {
     let python = crate::python::python().expect("cannot install the Python clients");
-    on_bench(1, |bench| {
-        bench.up()?;
+    on_cluster(1, |bench| {
         let node = bench.desktop(1);
         let field = |path: &str| node.kubectl(&format!("config view --raw -o jsonpath={path}"))?.ok();
         field("{..certificate-authority-data} | base64 -d > ~/ca.pem")?;

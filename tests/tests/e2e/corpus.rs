@@ -32,8 +32,7 @@ fn full_manifests_that_nobody_here_wrote_come_out_as_expected() {
         let rows = corpus::rows(&dir)?;
         corpus::complete(&rows)?;
         // More than the machine has: nobody here works, and nobody should wait for room.
-        bench.each(|desktop| desktop.start_daemon(&Up::default().arg("--cpu=32").arg("--memory=64Gi")))?;
-        bench.assembled(&[1, 2, 3])?;
+        bench.up_with(&[1, 2, 3], &Up::default().arg("--cpu=32").arg("--memory=64Gi"))?;
         let kinds: BTreeSet<String> = rows.iter().flat_map(|row| row.kinds.iter().cloned()).collect();
         let outcomes = corpus::run(bench, corpus::units(rows), &|row| known(row).is_some())?;
         judge(&outcomes)?;

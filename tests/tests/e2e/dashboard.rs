@@ -2,7 +2,7 @@
 
 use crate::skim;
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Running, on_bench, poll};
+use gaggle_lab::bench::{Bench, Running, on_bench, on_cluster, poll};
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(400);
@@ -37,8 +37,7 @@ fn the_lessons_port_forward_leads_to_it(bench: &Bench) -> Result<()> {
 
 #[test]
 fn the_dashboard_works_in_a_browser_and_adds_no_rights() {
-    on_bench(1, |bench| {
-        bench.up()?;
+    on_cluster(1, |bench| {
         finish(browse(bench, "tour.py", "")?)?;
         the_lessons_port_forward_leads_to_it(bench)
     });

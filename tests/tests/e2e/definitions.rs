@@ -1,7 +1,7 @@
 //! Kinds that people define, as kubectl uses them from any desktop.
 
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Desktop, on_bench};
+use gaggle_lab::bench::{Desktop, on_cluster};
 use gaggle_lab::testing::kube::SOON;
 
 /// Shaped like the example of Kubernetes' documentation.
@@ -82,8 +82,7 @@ fn apply(desktop: &Desktop, manifest: &str) -> Result<String> {
 
 #[test]
 fn kinds_that_people_define_are_kinds_like_any_other_on_every_desktop() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let (one, two, three) = (bench.desktop(1), bench.desktop(2), bench.desktop(3));
         apply(one, CRONTABS)?;
         apply(one, WORKFLOWS)?;

@@ -1,7 +1,7 @@
 //! What happens to desktops besides dying: damaged files, full disks, stuck engines, other addresses, closed lids.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Damage, Desktop, Up, on_bench};
+use gaggle_lab::bench::{Bench, Damage, Desktop, Up, on_bench, on_cluster};
 use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, is_ready, patient_deployment};
 use nix::sys::signal::Signal;
 use std::collections::BTreeMap;
@@ -102,8 +102,7 @@ fn full_a_voter_whose_log_and_documents_are_gone_or_damaged_gets_them_back() {
 
 #[test]
 fn full_a_desktop_alone_with_a_damaged_log_says_what_is_lost_and_has_what_was_asked_for() {
-    on_bench(1, |bench| {
-        bench.up()?;
+    on_cluster(1, |bench| {
         let one = bench.desktop(1);
         one.apply(&deployment("web", 2))?;
         one.replicas("web", 2, SOON)?;
@@ -181,8 +180,7 @@ fn full_all_are_off_at_once_and_come_back_in_any_order_at_other_addresses() {
                 }
             }
             for index in order {
-                bench.desktop(index).on()?;
-                bench.desktop(index).restart_daemon()?;
+                bench.desktop(index).boot()?;
             }
             let after = bench.assembled(&[1, 2, 3, 4, 5])?;
             ensure!(after.group == cluster.group, "{cluster:?} became {after:?}");
@@ -253,8 +251,7 @@ fn full_a_whole_room_that_slept_goes_on_where_it_was() {
 
 #[test]
 fn full_a_docker_that_is_stuck_makes_its_desktop_not_ready_and_costs_no_pod() {
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         one.apply(&deployment("web", 4))?;
         one.replicas("web", 4, SOON)?;

@@ -50,8 +50,7 @@ fn the_second_node_with_a_host_name_takes_a_distinct_name() {
 fn clone_is_refused(bench: &Bench, prepare: impl Fn(&Desktop) -> Result<()>) -> Result<()> {
     let all: Vec<usize> = (1..=bench.desktops().len()).collect();
     let (members, original, clone) = (&all[..all.len() - 1], bench.desktop(1), bench.desktop(all.len()));
-    bench.each_of(members, |desktop| desktop.start_daemon(&Up::default()))?;
-    bench.assembled(members)?;
+    bench.up_with(members, &Up::default())?;
     bench.wait_until(SOON, "its address file", || {
         Ok(original.data_dir().join("addresses").exists().then_some(()))
     })?;

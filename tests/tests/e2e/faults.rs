@@ -1,7 +1,9 @@
 //! What goes on when desktops, daemons and engines die.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, BenchConfig, ClusterStatus, Desktop, Image, Up, on_bench, poll, with_bench};
+use gaggle_lab::bench::{
+    Bench, BenchConfig, ClusterStatus, Desktop, Image, Up, on_bench, on_cluster, poll, with_bench,
+};
 use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, is_ready, node_of, pod_on, summary};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -45,8 +47,7 @@ fn replicas_are_replaced(
         ensure!(nodes.lines().any(|line| line.starts_with(&name) && line.contains("NotReady")), "{nodes}");
 
         // It comes back, and holds nothing that is not its own any more.
-        bench.desktop(victim).on()?;
-        bench.desktop(victim).restart_daemon()?;
+        bench.desktop(victim).boot()?;
         bench.assembled(&[1, 2, 3])?;
         survivor.replicas("web", 6, SOON)?;
         bench.wait_until(SOON, "containers and pods to agree everywhere", || {
@@ -93,8 +94,7 @@ fn writes_are_answered_while_the_leader_dies(kill: impl FnOnce(&Desktop) -> Resu
         let outcome = writer.wait(RECOVERS)?.context("the writes did not end")?;
         ensure!(outcome.success() && !outcome.stderr.contains("Warning"), "{outcome}");
 
-        bench.desktop(leader).on()?;
-        bench.desktop(leader).restart_daemon()?;
+        bench.desktop(leader).boot()?;
         bench.assembled(&[1, 2, 3])?;
         for desktop in bench.desktops() {
             let names = desktop.kubectl("get configmaps -o name")?.ok()?;
@@ -198,8 +198,7 @@ fn containers(desktop: &Desktop) -> Result<BTreeMap<String, String>> {
 
 #[test]
 fn full_a_killed_daemon_finds_its_containers_again() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         one.apply(&deployment("web", 6))?;
         one.replicas("web", 6, SOON)?;
@@ -246,8 +245,7 @@ fn full_a_killed_daemon_finds_its_containers_again() {
 
 #[test]
 fn acknowledged_writes_survive_the_death_of_all_daemons() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let mut written = Vec::new();
         for round in 0..8 {
             for desktop in bench.desktops() {
@@ -283,8 +281,7 @@ fn acknowledged_writes_survive_the_death_of_all_daemons() {
 
 #[test]
 fn full_a_minority_reads_keeps_writes_and_schedules_nothing() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let three = bench.desktop(3);
         three.apply(&deployment("web", 3))?;
         three.replicas("web", 3, SOON)?;
@@ -374,8 +371,7 @@ fn full_an_engine_may_be_absent_at_the_start() {
 
 #[test]
 fn an_engine_may_die_and_come_back() {
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         one.apply(&deployment("web", 4))?;
         one.replicas("web", 4, SOON)?;
@@ -443,9 +439,8 @@ fn full_a_data_directory_of_another_cluster_is_refused() {
 
 #[test]
 fn a_corrupt_data_directory_gives_an_error_and_no_panic() {
-    on_bench(1, |bench| {
+    on_cluster(1, |bench| {
         let desktop = bench.desktop(1);
-        bench.up()?;
         desktop.kubectl("create configmap some --from-literal=a=b")?.ok()?;
         desktop.stop_daemon()?;
         let data = desktop.data_dir();
@@ -488,8 +483,7 @@ fn a_corrupt_data_directory_gives_an_error_and_no_panic() {
 
 #[test]
 fn full_a_daemon_leaves_when_it_is_asked_to() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let (one, three) = (bench.desktop(1), bench.desktop(3));
         one.apply(&deployment("web", 3))?;
         one.replicas("web", 3, SOON)?;

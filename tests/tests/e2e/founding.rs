@@ -260,8 +260,7 @@ fn full_one_of_three_waits_until_people_say_go_on() {
         one.write("alone")?;
 
         for index in [2, 3] {
-            bench.desktop(index).on()?;
-            bench.desktop(index).restart_daemon()?;
+            bench.desktop(index).boot()?;
         }
         bench.assembled(&[1, 2, 3])?;
         bench.everywhere(&[1, 2, 3], &["kept".to_owned(), "alone".to_owned()])?;
@@ -272,8 +271,7 @@ fn full_one_of_three_waits_until_people_say_go_on() {
 #[test]
 fn full_with_autonomy_two_of_five_go_on_by_themselves_after_the_time() {
     on_bench(5, |bench| {
-        bench.each(|desktop| desktop.start_daemon(&Up::default().arg("--autonomy=30s")))?;
-        let before = bench.assembled(&[1, 2, 3, 4, 5])?;
+        let before = bench.up_with(&[1, 2, 3, 4, 5], &Up::default().arg("--autonomy=30s"))?;
         bench.desktop(1).write("before")?;
         let died = Instant::now();
         for index in [3, 4, 5] {

@@ -1,7 +1,7 @@
 //! Images: loaded on one desktop or pulled from a registry, run on any.
 
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Image, LOGIN, on_bench, poll};
+use gaggle_lab::bench::{Bench, Desktop, Image, LOGIN, on_bench, on_cluster, poll};
 use gaggle_lab::testing::kube::{SOON, pod_on};
 use gaggle_tests::layers::enter;
 use serde_json::Value;
@@ -11,8 +11,7 @@ const SPECIAL: &str = "gaggle.internal/all/lab/special:1";
 
 #[test]
 fn an_image_that_one_desktop_has_runs_on_all() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let (one, two, three) = (bench.desktop(1), bench.desktop(2), bench.desktop(3));
         let special =
             Image { label: "special".to_owned(), ..Image::named(&["lab/special:1", "untagged:latest"]) };
@@ -115,8 +114,7 @@ fn an_image_for_another_architecture_replaces_nothing(node: &Desktop) -> Result<
 
 #[test]
 fn full_a_pod_waits_with_the_reason_until_its_image_has_the_architecture() {
-    on_bench(1, |bench| {
-        bench.up()?;
+    on_cluster(1, |bench| {
         let node = bench.desktop(1);
         node.load(&bench.image(&Image::named(&["lab/special:1"]))?)?;
         an_image_for_another_architecture_replaces_nothing(node)?;
@@ -189,8 +187,7 @@ fn a_rebuilt_or_loaded_tag_runs_everywhere(bench: &Bench) -> Result<()> {
 
 #[test]
 fn full_a_busy_holder_is_waited_for() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let one = bench.desktop(1);
         let names = ["a:1", "b:1", "c:1"];
         one.gaggle(&format!("image load '{}'", bench.image(&Image::named(&names))?.display()))?.ok()?;
@@ -317,8 +314,7 @@ fn events(desktop: &Desktop, pod: &str) -> Result<Vec<(String, String)>> {
 
 #[test]
 fn full_an_image_that_nobody_has_is_said_so() {
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         let desktop = bench.desktop(1);
         desktop.apply(&pod_on("lost", None, "registry.invalid/none:1", "true"))?;
         poll(SOON, "the pod to say that it lacks its image", || {

@@ -2,7 +2,7 @@
 
 use crate::skim;
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Running, Up, on_bench, with_bench};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Running, Up, on_cluster, with_bench};
 use gaggle_lab::testing::kube::{SOON, deployment, is_ready};
 use nix::sys::signal::Signal;
 use std::path::{Path, PathBuf};
@@ -162,9 +162,8 @@ fn work(bench: &Bench) -> Result<String> {
 
 #[test]
 fn a_daemon_that_announces_its_restart_keeps_its_pods() {
-    on_bench(3, |bench| {
+    on_cluster(3, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
-        bench.up()?;
         let before = start_work(bench)?;
         two.daemon().signal(Signal::SIGUSR1)?;
         ensure!(bench.wait_until(SOON, "d2 to stop", || Ok(two.daemon().exit_code()))? == 0);
@@ -193,8 +192,7 @@ fn full_the_service_survives_restart_upgrade_and_reboot() -> Result<()> {
         let install = || two.exec("dpkg --force-depends --install ~/gaggle.deb")?.ok();
         install()?;
         ensure!(one.gaggle("up --service")?.refused()?.contains("needs systemd"));
-        bench.each_of(&[1, 3], |node| node.start_daemon(&Up::default()))?;
-        bench.assembled(&[1, 3])?;
+        bench.up_with(&[1, 3], &Up::default())?;
 
         let up = |rest: &str| {
             two.exec(&format!("/usr/bin/gaggle up --service --data-dir {} {rest}", two.data_dir().display()))

@@ -1,14 +1,13 @@
 //! What people wish for while they are cut off from each other.
 
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::on_bench;
+use gaggle_lab::bench::on_cluster;
 use gaggle_lab::testing::kube::{SOON, deployment};
 use serde_json::Value;
 
 #[test]
 fn two_edits_of_one_object_are_both_there_and_of_one_field_one_is_and_it_is_said() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let (one, three) = (bench.desktop(1), bench.desktop(3));
         one.apply(&deployment("web", 1))?;
         one.replicas("web", 1, SOON)?;

@@ -1,7 +1,7 @@
 //! Joining as people do it: retyped and mistyped passphrases, firewalls, extra interfaces, and starting over.
 
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Up, on_bench};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, on_cluster};
 use gaggle_lab::testing::kube::{SOON, pod_on};
 
 const GENERATED: &str = "marble-tunnel-orchard-velvet-harbor-quiz";
@@ -62,9 +62,8 @@ fn a_mistyped_passphrase_is_pointed_out_and_gives_way_and_reset_starts_over() {
 
 #[test]
 fn a_lone_cluster_with_objects_does_not_give_way_and_reset_stops_its_daemon() {
-    on_bench(1, |bench| {
+    on_cluster(1, |bench| {
         let node = bench.desktop(1);
-        bench.up()?;
         node.write("precious")?;
         node.stop_daemon()?;
         ensure!(node.gaggle(&format!("up {GENERATED}"))?.refused()?.contains("another cluster"));

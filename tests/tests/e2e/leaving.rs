@@ -131,8 +131,7 @@ fn full_down_keeps_the_pieces_that_no_other_node_could_take() {
 fn full_down_without_quorum_keeps_a_hosts_state_and_erases_a_guest() {
     on_bench(4, |bench| {
         let [one, three, guest] = [1, 3, 4].map(|index| bench.desktop(index));
-        bench.each_of(&[1, 2, 3], |node| node.start_daemon(&Up::default()))?;
-        bench.assembled(&[1, 2, 3])?;
+        bench.up_with(&[1, 2, 3], &Up::default())?;
         guest.start_daemon(&Up::default().arg("--guest"))?;
         bench.wait_until(SOON, "the guest", || guest.gaggle("get node d4")?.ok().map(Some))?;
         three.make_kubeconfig()?;

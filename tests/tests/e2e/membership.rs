@@ -83,8 +83,7 @@ fn full_a_dead_desktop_and_a_living_one_are_evicted_for_good() {
         dead.power_cut()?;
         witness.gaggle(&format!("evict --yes {}", dead.name()))?.ok()?;
         runs_without(bench, witness, &dead.name())?;
-        dead.on()?;
-        dead.restart_daemon()?;
+        dead.boot()?;
         dead.daemon().wait_end(SOON)?;
         let log = dead.daemon_log();
         ensure!(log.contains("was evicted from the cluster") && log.contains("--data-dir"), "{log}");

@@ -3,7 +3,7 @@
 
 use crate::autoscaling::job;
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, on_bench};
+use gaggle_lab::bench::{Bench, Desktop, on_bench, on_cluster};
 use gaggle_lab::testing::kube::{RECOVERS, SOON, is_ready, node_of, pod, summary};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -139,8 +139,7 @@ fn a_long_task_outlasts_a_short_outage_and_moves_after_a_long_one() {
 
 #[test]
 fn an_identity_never_runs_on_both_sides_of_a_cut() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let one = bench.desktop(1);
         let out = shared(bench, "identities")?;
         one.apply(&stateful_set("db", 3, &out))?;
@@ -189,8 +188,7 @@ fn full_a_desktop_that_slept_stops_its_identity_before_anything_else() {
 
 #[test]
 fn full_a_desktop_that_was_cut_off_keeps_what_is_still_its_own_and_ends_the_rest_gently() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let (one, three) = (bench.desktop(1), bench.desktop(3));
         let out = shared(bench, "ends")?;
         let gentle = format!(
@@ -290,8 +288,7 @@ fn full_a_power_cut_costs_an_identity_no_more_than_the_hold() {
             "it was made again after {took:?}: nobody knew that it had stopped"
         );
         // When it comes back, its disk still says that the pod is its own.
-        victim.on()?;
-        victim.restart_daemon()?;
+        victim.boot()?;
         bench.assembled(&[1, 2, 3])?;
         asked.replicas("db", 3, SOON)?;
         ensure!(never_twice(&out)? == 4, "nothing was started by an old memory");

@@ -2,7 +2,7 @@
 
 use crate::founding::{again, five_with_three_voters};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, Image, Outcome, Running, on_bench, poll};
+use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, Image, Outcome, Running, on_bench, on_cluster, poll};
 use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use nix::libc;
 use std::fs;
@@ -29,11 +29,6 @@ fn finish(command: Running) -> Result<Outcome> {
         ["switch on", "gaggle recover", "Warning"].iter().all(|words| !outcome.stderr.contains(words));
     ensure!(outcome.success() && is_calm, "{outcome:?}");
     Ok(outcome)
-}
-
-fn with_busybox(bench: &Bench) -> Result<()> {
-    let busybox = bench.image(&Image::busybox())?;
-    bench.each(|node| node.load(&busybox))
 }
 
 fn events(node: &Desktop, reason: &str) -> Result<Vec<String>> {
@@ -97,7 +92,7 @@ fn has_same_leader(node: &Desktop, before: &ClusterStatus) -> Result<()> {
 fn slow_nodes_keep_their_epoch_and_tasks_and_a_stuck_leader_is_replaced() {
     const TASKS: usize = 6;
     on_bench(3, |bench| {
-        with_busybox(bench)?;
+        bench.load(&Image::busybox())?;
         bench.each(Desktop::failing_disk)?;
         let before = bench.up()?;
         let (leader, others) = bench.leader_and_others(&before)?;
@@ -152,7 +147,7 @@ fn slow_nodes_keep_their_epoch_and_tasks_and_a_stuck_leader_is_replaced() {
 #[test]
 fn commands_ride_out_a_restart_an_election_and_a_new_epoch() {
     on_bench(5, |bench| {
-        with_busybox(bench)?;
+        bench.load(&Image::busybox())?;
         let first = five_with_three_voters(bench)?;
         let node =
             bench.desktops().iter().find(|node| !first.voters.contains(&node.name())).context("all vote")?;
@@ -222,8 +217,7 @@ fn commands_ride_out_a_restart_an_election_and_a_new_epoch() {
 /// Nobody can take over from it, so it has to notice by itself that it can work again.
 #[test]
 fn full_a_lone_node_leads_again_after_it_was_stuck() {
-    on_bench(1, |bench| {
-        bench.up()?;
+    on_cluster(1, |bench| {
         let node = bench.desktop(1);
         while_stuck(node, || {
             poll(RECOVERS, "the warning", || Ok(node.daemon_log().contains(STUCK).then_some(())))?;

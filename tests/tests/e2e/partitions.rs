@@ -1,7 +1,7 @@
 //! Five desktops, cut apart in every way that matters, and healed.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, on_bench};
+use gaggle_lab::bench::{Bench, Desktop, on_cluster};
 use gaggle_lab::testing::kube::{RECOVERS, SOON, as_yaml, deployment, is_ready, node_of, summary};
 use std::collections::BTreeSet;
 
@@ -119,8 +119,7 @@ fn is_whole(bench: &Bench, sides: &[&[usize]], round: usize) -> Result<()> {
 
 #[test]
 fn full_any_cut_of_five_desktops_heals() {
-    on_bench(5, |bench| {
-        bench.up()?;
+    on_cluster(5, |bench| {
         bench.desktop(1).apply(&deployment("web", REPLICAS))?;
         bench.desktop(1).replicas("web", REPLICAS, SOON)?;
         type Cut = fn(&[usize]) -> Vec<Vec<usize>>;
@@ -155,8 +154,7 @@ fn full_any_cut_of_five_desktops_heals() {
 #[test]
 fn full_a_desktop_that_flaps_does_not_unseat_the_leader() {
     const FLAPS: usize = 6;
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let order = leader_first(bench)?;
         let leader = bench.desktop(order[0]);
         let before = leader.status()?;
@@ -186,8 +184,7 @@ fn full_a_desktop_that_flaps_does_not_unseat_the_leader() {
 
 #[test]
 fn a_leader_that_is_not_heard_gives_way_to_one_that_is() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let order = leader_first(bench)?;
         let deaf = bench.desktop(order[0]).name();
         // The leader hears the others, and they do not hear it.

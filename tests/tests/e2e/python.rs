@@ -1,7 +1,7 @@
 //! The Python client `kubernetes` against a desktop: what programs that nobody here wrote rely on.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Running, on_bench};
+use gaggle_lab::bench::{Running, on_cluster};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -38,8 +38,7 @@ pub(crate) fn python() -> Result<PathBuf> {
 #[test]
 fn full_the_python_client_lists_watches_applies_and_streams() {
     let python = python().expect("cannot install the Python client");
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         let desktop = bench.desktop(2);
         desktop.make_kubeconfig()?;
         let (script, config) = (clients().join("python_client.py"), desktop.kubeconfig_file());

@@ -237,11 +237,6 @@ fn post(node: &Desktop, request: &str) -> Result<()> {
     if request == "commit" { Ok(()) } else { answer.ok().map(drop) }
 }
 
-fn switch_on(node: &Desktop) -> Result<()> {
-    node.on()?;
-    node.restart_daemon()
-}
-
 fn finish(bench: &Bench, node: &Desktop, words: &str) -> Result<()> {
     bench.wait_until(SOON, "the daemon", || node.status().map(Some))?;
     let said = node.gaggle("rekey --yes")?.ok()?;
@@ -256,7 +251,7 @@ fn cut_power_at_the_commit(bench: &Bench, byte: u8) -> Result<()> {
     two.power_cut()?;
     post(one, "commit")?;
     one.power_cut()?;
-    bench.each_of(&[1, 2], switch_on)?;
+    bench.each_of(&[1, 2], Desktop::boot)?;
     finish(bench, one, "Finishing the rekey")
 }
 
@@ -269,7 +264,7 @@ fn a_rekey_is_finished_after_power_cuts_and_a_hostile_one_is_overruled() {
 
         begin(one, 1, &["prepare"])?;
         one.power_cut()?;
-        switch_on(one)?;
+        one.boot()?;
         ensure!(bench.assembled(&[1, 2, 3])?.cluster == first, "a prepared key changes nothing");
         finish(bench, one, "interrupted before it changed anything")?;
         let second = bench.assembled(&[1, 2, 3])?.cluster;

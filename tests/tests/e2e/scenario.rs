@@ -1,7 +1,7 @@
 //! Scenarios: checks that inject no fault and so can share one cluster.
 
 use anyhow::{Context, Result};
-use gaggle_lab::bench::{Bench, on_bench};
+use gaggle_lab::bench::{Bench, on_cluster};
 use std::time::Instant;
 
 pub(crate) type Scenario = (&'static str, fn(&Bench) -> Result<()>);
@@ -14,10 +14,7 @@ pub(crate) use scenarios;
 
 /// Runs the scenarios in order on one new cluster, up to the first failure.
 pub(crate) fn share(nodes: usize, scenarios: &[Scenario]) {
-    on_bench(nodes, |bench| {
-        bench.up()?;
-        scenarios.iter().try_for_each(|&scenario| run(bench, scenario))
-    });
+    on_cluster(nodes, |bench| scenarios.iter().try_for_each(|&scenario| run(bench, scenario)));
 }
 
 /// Runs a scenario, then deletes the workloads that it left in the default namespace.

@@ -1,7 +1,7 @@
 //! What the schemas are for: apply in both ways, explain, diff, and mistakes that are named.
 
 use anyhow::{Result, bail, ensure};
-use gaggle_lab::bench::{Desktop, on_bench};
+use gaggle_lab::bench::{Desktop, on_cluster};
 
 const DEPLOYMENT: &str = "apiVersion: apps/v1
 kind: Deployment
@@ -25,8 +25,7 @@ fn apply(desktop: &Desktop, how: &str, manifest: &str) -> Result<String> {
 
 #[test]
 fn full_manifests_are_applied_explained_compared_and_refused_as_anywhere() {
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
 
         // Client-side, three times: the third patch is made by the schema's merge keys.

@@ -2,7 +2,7 @@
 
 use crate::commands::script;
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Image, Up, on_bench};
+use gaggle_lab::bench::{Bench, Desktop, Image, Up, on_bench, on_cluster};
 use gaggle_lab::testing::kube::SOON;
 use std::time::Duration;
 
@@ -74,8 +74,7 @@ only_kept() { [ "$(kubectl get secrets -o name)" = secret/kept ]; }; soon only_k
 fn deleted_and_replaced_values_leave_every_disk_and_reach_no_later_node() {
     on_bench(4, |bench| {
         let [one, _, three, late] = bench.desktops() else { unreachable!() };
-        bench.each_of(&[1, 2, 3], |node| node.start_daemon(&Up::default()))?;
-        bench.assembled(&[1, 2, 3])?;
+        bench.up_with(&[1, 2, 3], &Up::default())?;
         one.load(&bench.image(&Image::busybox())?)?;
         one.make_kubeconfig()?;
         script(one, "used", USED)?;
@@ -117,8 +116,7 @@ fn deleted_and_replaced_values_leave_every_disk_and_reach_no_later_node() {
 
 #[test]
 fn offline_writes_of_secrets_merge_and_leave_no_earlier_value() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let (one, three) = (bench.desktop(1), bench.desktop(3));
         let set = |node: &Desktop, name: &str, key: &str, value: &str| {
             node.kubectl(&format!(r#"patch secret {name} -p '{{"stringData":{{"{key}":"{value}"}}}}'"#))?.ok()

@@ -1,7 +1,7 @@
 //! Finished work stays finished, and a node that is switched off is remembered.
 
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, on_cluster, poll};
 use gaggle_lab::testing::kube::{SOON, pod, pod_on};
 use gaggle_lab::testing::runs::{counted_job, counted_pod};
 use nix::sys::signal::Signal;
@@ -63,9 +63,8 @@ fn at_most_once_pod_waits(node: &Desktop) -> Result<()> {
 
 #[test]
 fn the_nodes_that_stopped_first_resume_and_rerun_nothing() {
-    on_bench(3, |bench| {
+    on_cluster(3, |bench| {
         let [one, two, three] = [1, 2, 3].map(|index| bench.desktop(index));
-        bench.up()?;
         let mut finished = start_work(one)?;
         one.stop_daemon()?;
         two.stop_daemon()?;
@@ -166,9 +165,8 @@ fn a_closed_terminal_switches_a_node_off_and_only_down_forgets_it() {
 
 #[test]
 fn full_results_survive_recover_and_the_merge_after_it() {
-    on_bench(3, |bench| {
+    on_cluster(3, |bench| {
         let one = bench.desktop(1);
-        bench.up()?;
         one.stop_daemon()?;
         bench.cut(&[&[1], &[2, 3]])?;
         one.restart_daemon()?;
@@ -191,9 +189,8 @@ fn full_results_survive_recover_and_the_merge_after_it() {
 
 #[test]
 fn full_recover_releases_at_most_once_pods() {
-    on_bench(3, |bench| {
+    on_cluster(3, |bench| {
         let one = bench.desktop(1);
-        bench.up()?;
         bench.desktops().iter().try_for_each(Desktop::stop_daemon)?;
         bench.each_of(&[1, 2], Desktop::restart_daemon)?;
         bench.assembled(&[1, 2])?;
@@ -207,8 +204,7 @@ fn full_recover_releases_at_most_once_pods() {
 
 #[test]
 fn full_nodes_stop_and_start_in_any_order() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let finished = start_work(bench.desktop(1))?;
         // Nodes in one slice stop at the same time.
         let evenings: [&[&[usize]]; 4] =
@@ -261,9 +257,8 @@ fn full_results_in_the_lost_tail_of_an_epoch_are_merged() {
 
 #[test]
 fn full_a_node_that_cannot_leave_does_not_wait_for_pods_that_have_ended() {
-    on_bench(3, |bench| {
+    on_cluster(3, |bench| {
         let one = bench.desktop(1);
-        bench.up()?;
         one.apply(&pod_on("finished", Some("d1"), "busybox", "true"))?;
         one.pod_in("finished", &["Succeeded"])?;
         bench.desktop(3).power_cut()?;

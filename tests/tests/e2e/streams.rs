@@ -1,7 +1,7 @@
 //! Streams into pods: exec, attach, cp and port-forward, with kubectl and gaggle, to pods on any desktop.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Image, on_bench, poll};
+use gaggle_lab::bench::{Bench, Desktop, Image, on_bench, on_cluster, poll};
 use gaggle_lab::testing::kube::{RECOVERS, SOON, pod_on};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -24,8 +24,7 @@ fn first_word(text: &str) -> Result<String> {
 
 #[test]
 fn commands_run_in_pods_of_any_desktop() {
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         one.apply(&pod_on("here", Some("d1"), "busybox", "sleep 100000"))?;
         one.apply(&pod_on("there", Some("d2"), "busybox", "sleep 100000"))?;
@@ -151,8 +150,7 @@ pub(crate) fn people_attach_to_what_runs(bench: &Bench) -> Result<()> {
 #[test]
 fn ports_of_pods_are_forwarded() {
     on_bench(2, |bench| {
-        let web = bench.image(&Image::web())?;
-        bench.each(|desktop| desktop.load(&web))?;
+        bench.load(&Image::web())?;
         bench.up()?;
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         let (_, sum) = noise(one, 4)?;
@@ -221,8 +219,7 @@ fn ports_of_pods_are_forwarded() {
 
 #[test]
 fn full_a_running_pod_is_looked_into() {
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         let one = bench.desktop(1);
         one.apply(&pod_on("there", Some("d2"), "busybox", "sleep 98765"))?;
         one.pod_in("there", &["Running"])?;

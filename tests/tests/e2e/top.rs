@@ -1,7 +1,7 @@
 //! What desktops and pods take, as `kubectl top` shows it from any desktop.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Desktop, on_bench, poll};
+use gaggle_lab::bench::{Desktop, on_cluster, poll};
 use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use serde_json::json;
 
@@ -19,8 +19,7 @@ fn taken(desktop: &Desktop, what: &str, name: &str) -> Result<(u64, u64)> {
 
 #[test]
 fn what_pods_and_desktops_take_is_seen_from_any_desktop() {
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         let busy = "dd if=/dev/zero of=/dev/shm/held bs=1M count=40; while :; do :; done";
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "busy", "labels": {"app": "busy"}},

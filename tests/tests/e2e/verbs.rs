@@ -1,7 +1,7 @@
 //! kubectl's verbs, each as its help describes it, against desktops that work.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Desktop, on_bench};
+use gaggle_lab::bench::{Desktop, on_cluster};
 use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::script::{Line, line, play, refused, without};
 use std::path::{Path, PathBuf};
@@ -426,8 +426,7 @@ fn lay_out(desktop: &Desktop) -> Result<PathBuf> {
 
 #[test]
 fn full_every_verb_does_what_its_help_says() {
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         let desktop = bench.desktop(1);
         desktop.make_kubeconfig()?;
         let dir = lay_out(desktop)?;

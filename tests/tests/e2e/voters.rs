@@ -8,8 +8,7 @@ use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment};
 #[test]
 fn a_dead_voter_is_replaced_one_joins_meanwhile_and_the_leader_leaves() {
     on_bench(5, |bench| {
-        bench.each_of(&[1, 2, 3, 4], |desktop| desktop.start_daemon(&Up::default()))?;
-        let status = bench.assembled(&[1, 2, 3, 4])?;
+        let status = bench.up_with(&[1, 2, 3, 4], &Up::default())?;
         let leader = bench.leader_and_others(&status)?.0.index();
         let voters =
             status.voters.iter().map(|name| Ok(bench.named(name)?.index())).collect::<Result<Vec<_>>>()?;
@@ -78,10 +77,7 @@ fn full_nine_desktops_are_restarted_in_any_order_and_everything_is_there() {
             let order = seed.shuffled(all.clone());
             for (step, few) in order.chunks(at_once).enumerate() {
                 bench.each_of(few, Desktop::crash)?;
-                bench.each_of(few, |desktop| {
-                    desktop.on()?;
-                    desktop.restart_daemon()
-                })?;
+                bench.each_of(few, Desktop::boot)?;
                 let name = format!("round-{round}-step-{step}");
                 let others: Vec<usize> = all.iter().copied().filter(|index| !few.contains(index)).collect();
                 let asked = bench.desktop(others[seed.below(others.len())]);

@@ -108,6 +108,12 @@ impl Desktop {
         self.start_daemon(&if self.has_own_clock() { self.with_own_clock(up)? } else { up })
     }
 
+    /// Switches on a node that has already joined, and restarts its daemon.
+    pub fn boot(&self) -> Result<()> {
+        self.on()?;
+        self.restart_daemon()
+    }
+
     /// Sends SIGKILL to the daemon only. Containers keep running.
     pub fn kill_daemon(&self) -> Result<()> {
         self.daemon().kill()

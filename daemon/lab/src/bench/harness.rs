@@ -19,8 +19,15 @@ const PROGRAMS: [&str; 3] = ["docker-registry", "tc", "kubectl"];
 /// When the test fails: after teardown, with the tail of every daemon's log, the pods and the Events.
 pub fn on_bench(desktops: usize, test: impl FnOnce(&Bench) -> Result<()>) {
     with_bench(BenchConfig::desktops(desktops), |bench| {
-        let image = bench.image(&Image::busybox())?;
-        bench.each(|desktop| desktop.load(&image))?;
+        bench.load(&Image::busybox())?;
+        test(bench)
+    });
+}
+
+/// Like [`on_bench`], with daemons that have formed one cluster.
+pub fn on_cluster(desktops: usize, test: impl FnOnce(&Bench) -> Result<()>) {
+    on_bench(desktops, |bench| {
+        bench.up()?;
         test(bench)
     });
 }

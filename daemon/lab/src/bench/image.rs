@@ -56,6 +56,12 @@ impl Image {
 }
 
 impl Bench {
+    /// Makes an image and [loads](Desktop::load) it on all nodes.
+    pub fn load(&self, image: &Image) -> Result<()> {
+        let file = self.image(image)?;
+        self.each(|desktop| desktop.load(&file))
+    }
+
     /// Makes an image as a file for `docker load` and `gaggle image load`.
     pub fn image(&self, image: &Image) -> Result<PathBuf> {
         let mut layers = vec![self.layer()?];

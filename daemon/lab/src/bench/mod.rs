@@ -28,7 +28,7 @@ mod wait;
 pub use daemon::Up;
 pub use desktop::Desktop;
 pub use faults::{Damage, LongWires};
-pub use harness::{on_bench, with_bench};
+pub use harness::{on_bench, on_cluster, with_bench};
 pub use image::Image;
 pub use layout::Layout;
 pub use outcome::{Outcome, Running};

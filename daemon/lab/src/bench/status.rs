@@ -99,8 +99,14 @@ impl Bench {
     /// Starts all daemons at once and waits until they form one cluster.
     #[track_caller]
     pub fn up(&self) -> Result<ClusterStatus> {
-        self.each(|desktop| desktop.start_daemon(&Up::default()))?;
-        self.assembled(&(1..=self.desktops.len()).collect::<Vec<_>>())
+        self.up_with(&Vec::from_iter(1..=self.desktops.len()), &Up::default())
+    }
+
+    /// Starts the daemons of these nodes at once and waits until they form one cluster.
+    #[track_caller]
+    pub fn up_with(&self, members: &[usize], up: &Up) -> Result<ClusterStatus> {
+        self.each_of(members, |desktop| desktop.start_daemon(up))?;
+        self.assembled(members)
     }
 
     /// Waits until each of these nodes sees one cluster of exactly these nodes, with a full voter set.

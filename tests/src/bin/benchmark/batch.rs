@@ -47,8 +47,7 @@ pub(crate) fn main(arguments: Arguments) -> Result<()> {
     let Arguments { binary, parts } = arguments;
     for part in if parts.is_empty() { Part::value_variants() } else { &parts } {
         let bench = Bench::new(BenchConfig { binary: binary.clone(), ..BenchConfig::desktops(3) })?;
-        let busybox = bench.image(&Image::busybox())?;
-        bench.each(|node| node.load(&busybox))?;
+        bench.load(&Image::busybox())?;
         let cluster = bench.up()?;
         let (leader, _) = bench.leader_and_others(&cluster)?;
         match part {

@@ -79,8 +79,7 @@ fn measure(arguments: &Arguments) -> Result<usize> {
     tell(assembly(&config)?);
 
     let bench = Bench::new(config())?;
-    let image = bench.image(&Image::busybox())?;
-    bench.each(|desktop| desktop.load(&image))?;
+    bench.load(&Image::busybox())?;
     // Nothing of gaggle runs beside the bare engines yet.
     let rates = CONCURRENCIES
         .into_iter()

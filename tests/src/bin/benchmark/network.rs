@@ -33,8 +33,7 @@ pub(crate) fn main(arguments: Arguments) -> Result<()> {
         return serve_forever();
     }
     let bench = Bench::new(BenchConfig { binary, ..BenchConfig::desktops(3) })?;
-    let busybox = bench.image(&Image::busybox())?;
-    bench.each(|node| node.load(&busybox))?;
+    bench.load(&Image::busybox())?;
     bench.shape_links(1000)?;
     bench.up()?;
     bench.desktop(1).deploy(&[client("client", "d1")])?;

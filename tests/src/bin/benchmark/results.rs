@@ -65,15 +65,13 @@ pub(crate) fn main(arguments: Arguments) -> Result<()> {
 
 fn start(arguments: &Arguments, binary: Option<PathBuf>) -> Result<Bench> {
     let bench = Bench::new(BenchConfig { binary, ..BenchConfig::desktops(arguments.nodes) })?;
-    let busybox = bench.image(&Image::busybox())?;
-    bench.each(|node| node.load(&busybox))?;
+    bench.load(&Image::busybox())?;
     let up = Up {
         environment: vec![("GAGGLE_STORAGE_GRACE".into(), GRACE.as_secs().to_string())],
         ..Up::default()
     };
     // The leader needs the most memory, so it is the same node in every cluster.
-    bench.desktop(1).start_daemon(&up)?;
-    bench.assembled(&[1])?;
+    bench.up_with(&[1], &up)?;
     bench.each_of(&Vec::from_iter(2..=arguments.nodes), |node| node.start_daemon(&up))?;
     bench.assembled(&Vec::from_iter(1..=arguments.nodes))?;
     Ok(bench)

@@ -50,8 +50,7 @@ pub(crate) fn main(arguments: Arguments) -> Result<()> {
             .try_for_each(|engine| rebuilt_image(binary.clone(), engine, rebuild_mb));
     }
     let bench = Bench::new(BenchConfig { binary, ..BenchConfig::desktops(3) })?;
-    let busybox = bench.image(&Image::busybox())?;
-    bench.each(|node| node.load(&busybox))?;
+    bench.load(&Image::busybox())?;
     bench.shape_links(LINK_MEGABITS)?;
     if relayed {
         return relayed_read(&bench, file_mb);

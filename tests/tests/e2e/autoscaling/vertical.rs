@@ -16,8 +16,7 @@ fn pods_are_capped_resized_preempted_and_accounted() {
         an_oom_kill_gets_more_memory
     ];
     on_bench(1, |bench| {
-        bench.desktop(1).start_daemon(&Up::default().arg("--cpu=1").arg("--memory=1Gi"))?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &Up::default().arg("--cpu=1").arg("--memory=1Gi"))?;
         // The weight, the quota and the memory of the cgroup above all pods, on cgroup v1 or v2.
         let parent = "cd /sys/fs/cgroup; cat cpu/gaggle_*/cpu.shares cpu/gaggle_*/cpu.cfs_quota_us memory/gaggle_*/memory.limit_in_bytes \
                       2> /dev/null || cat gaggle_*/cpu.weight gaggle_*/cpu.max gaggle_*/memory.max";

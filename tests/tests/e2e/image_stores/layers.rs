@@ -3,7 +3,7 @@
 use super::{BUILD, install_new_docker, switch_engine};
 use crate::commands::script;
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, on_cluster, poll};
 use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::layers::{add_layer, bytes_to_run, enter};
 
@@ -121,9 +121,8 @@ fn full_confined_nodes_receive_only_missing_layers_of_shared_images() -> Result<
 /// The receiver loses its image after it has named the layers, while the archive is on a slow link.
 #[test]
 fn full_a_failed_partial_copy_is_repeated_whole() {
-    on_bench(2, |bench| {
+    on_cluster(2, |bench| {
         let [holder, node] = [1, 2].map(|index| bench.desktop(index));
-        bench.up()?;
         add_layer(holder, "busybox", IMAGE, "first", BASE_KILOBYTES)?;
         copies_whole(node, "first")?;
         node.kubectl("delete pod first-d2")?.ok()?;

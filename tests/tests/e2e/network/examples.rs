@@ -31,8 +31,7 @@ fn full_the_lessons_file_server_serves_the_lan() {
     let manifests = corpus::find("lesson").expect("corpus not found: set GAGGLE_CORPUS").join("manifests");
     on_bench(2, |bench| {
         let command = ["httpd", "-f", "-h", "/usr/share/nginx/html"].map(str::to_owned).to_vec();
-        let image = bench.image(&Image { command, ..Image::web() })?;
-        bench.each(|node| node.load(&image))?;
+        bench.load(&Image { command, ..Image::web() })?;
         bench.up()?;
         let one = bench.desktop(1);
         one.apply(
@@ -63,8 +62,7 @@ fn full_the_lessons_file_server_serves_the_lan() {
 fn full_the_kubernetes_documentations_service_works() {
     let examples = corpus::find("k8s").expect("corpus not found: set GAGGLE_CORPUS").join("examples");
     on_bench(2, |bench| {
-        let image = bench.image(&Image::web())?;
-        bench.each(|node| node.load(&image))?;
+        bench.load(&Image::web())?;
         bench.up()?;
         let one = bench.desktop(1);
         let apply = |file: &str| one.apply(&std::fs::read_to_string(examples.join(file))?);

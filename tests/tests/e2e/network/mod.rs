@@ -12,7 +12,7 @@ mod vpn;
 
 use crate::scenario::{Scenario, scenarios};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Running, on_bench, poll};
+use gaggle_lab::bench::{Bench, Running, on_cluster, poll};
 use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::network::{client, server, service};
 use serde_json::json;
@@ -88,8 +88,7 @@ fn full_service_and_resolver_options_work() {
 
 /// `client` runs on d1, and the Service `web` has `web-a` on d2 and `web-b` on d3.
 fn on_three_nodes(checks: &[Scenario]) {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let one = bench.desktop(1);
         let mut named = server("web-a", "web", "d2");
         named["spec"]["hostname"] = json!("web-a");

@@ -2,7 +2,7 @@
 
 use super::{CURL, lan_shows, pod_shows, shows};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, on_bench, poll};
+use gaggle_lab::bench::{Bench, on_cluster, poll};
 use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::network::{client, server, service};
 use serde_json::json;
@@ -10,8 +10,7 @@ use serde_json::json;
 /// `client` runs on d1, and `web` on d2, which has the faults.
 #[test]
 fn the_pod_network_is_retried_repaired_and_probed() {
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         let one = bench.desktop(1);
         let published = json!({"type": "LoadBalancer", "ports": [{"port": 8000, "targetPort": "http"}]});
         one.deploy(&[service("web", "web", published), client("client", "d1"), server("web", "web", "d2")])?;

@@ -3,7 +3,7 @@
 use crate::commands::script;
 use crate::guide::read_page;
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, on_bench};
+use gaggle_lab::bench::{Bench, Desktop, on_bench, on_cluster};
 use std::collections::BTreeSet;
 use std::process::Command;
 
@@ -53,8 +53,7 @@ ok docker run --rm --network none analysis:1 cat /notes; says ann-marker
 
 #[test]
 fn logins_are_not_root_and_are_kept_apart() {
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         let guide = read_page("setting-up-a-lab.md")?;
         let grant =
             guide.lines().find(|line| line.contains("--login $USER")).context("no --login in the guide")?;
@@ -85,8 +84,7 @@ gaggle wait pod/service --for=condition=Ready
 
 #[test]
 fn logins_of_the_last_release_are_moved_apart_by_one_command() {
-    on_bench(1, |bench| {
-        bench.up()?;
+    on_cluster(1, |bench| {
         let node = bench.desktop(1);
         prepare(node)?;
         let grants = r#"

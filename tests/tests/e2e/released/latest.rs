@@ -100,8 +100,7 @@ fn write_fixtures() {
     require_released_binary();
     on_bench(2, |bench| {
         let released = &bench.layout().binary;
-        bench.desktop(1).start_daemon(&Up::default())?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &Up::default())?;
         bench.desktop(2).start_daemon(&Up::default())?;
         bench.assembled(&[1, 2])?;
         crate::rekey::rekey(bench.desktop(1))?;

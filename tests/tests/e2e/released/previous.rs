@@ -91,8 +91,7 @@ fn data_directories_open_with_their_volume_workflow_and_map_results() {
 fn write_fixtures() {
     require_released_binary();
     on_bench(2, |bench| {
-        bench.desktop(1).start_daemon(&Up::default())?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &Up::default())?;
         bench.desktop(2).start_daemon(&Up::default())?;
         bench.assembled(&[1, 2])?;
         start_work(bench, &bench.layout().binary)?;

@@ -2,7 +2,7 @@
 
 use super::{at_home, contains, eventually_says, pieces};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, on_cluster, poll};
 use gaggle_lab::testing::kube::SOON;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -50,8 +50,7 @@ fn checksum(node: &Desktop, name: &str) -> Result<String> {
 fn files_and_logs_survive_corruption_and_a_lost_disk() {
     on_bench(3, |bench| {
         let up = Up { environment: vec![("GAGGLE_STORAGE_GRACE".into(), "10".into())], ..Up::default() };
-        bench.each(|node| node.start_daemon(&up))?;
-        bench.assembled(&[1, 2, 3])?;
+        bench.up_with(&[1, 2, 3], &up)?;
         let (first, lost) = (bench.desktop(1), bench.desktop(3));
         first.gaggle("volume create data")?.ok()?;
 
@@ -139,8 +138,7 @@ fn files_and_logs_survive_corruption_and_a_lost_disk() {
 
 #[test]
 fn full_files_survive_a_split_cluster_and_a_night() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let [first, second, apart] = [1, 2, 3].map(|index| bench.desktop(index));
         first.gaggle("volume create data")?.ok()?;
         let mut files = vec![("before".to_owned(), put(first, "before")?)];
@@ -243,8 +241,7 @@ fn full_deleted_volumes_and_logs_are_collected() {
 
 #[test]
 fn full_a_power_cut_leaves_no_marker_without_its_output() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let [reader, writer] = [1, 3].map(|index| bench.desktop(index));
         let program = "import os, sys; os.dup2(os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT), 1); os.write(1, os.urandom(3000000))";
         bench.shape_links(50)?;
@@ -274,8 +271,7 @@ fn full_a_power_cut_leaves_no_marker_without_its_output() {
 fn full_an_upload_may_take_longer_than_garbage_is_kept() {
     on_bench(2, |bench| {
         let up = Up { environment: vec![("GAGGLE_STORAGE_GRACE".into(), "8".into())], ..Up::default() };
-        bench.each(|node| node.start_daemon(&up))?;
-        bench.assembled(&[1, 2])?;
+        bench.up_with(&[1, 2], &up)?;
         bench.shape_links(50)?;
         let upload = "gaggle volume create data >&2; head -c 160MB /dev/urandom > f; gaggle volume put f data: >&2; md5sum < f";
         let sum = at_home(bench.desktop(1), upload)?.ok()?;

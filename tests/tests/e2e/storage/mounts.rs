@@ -2,7 +2,7 @@
 
 use super::{at_home, contains, eventually_says};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, on_bench};
+use gaggle_lab::bench::{Bench, Desktop, on_cluster};
 use gaggle_lab::testing::kube::SOON;
 use gaggle_lab::testing::shared_volume::volume_pod;
 use serde_json::json;
@@ -122,8 +122,7 @@ pub(super) fn durability_at_the_end_loses_no_file(bench: &Bench) -> Result<()> {
 
 #[test]
 fn full_a_python_environment_is_made_on_one_node_and_used_on_another() {
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         bench.desktop(1).gaggle("volume create data")?.ok()?;
         let run = |index: usize, script: &str| {
             let node = bench.desktop(index);

@@ -2,7 +2,7 @@
 
 use super::{at_home, contains, eventually_says, has_direct_reads};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, on_cluster, poll};
 use gaggle_lab::testing::kube::SOON;
 use gaggle_lab::testing::shared_volume::volume_pod;
 use std::collections::BTreeSet;
@@ -277,9 +277,8 @@ fn full_a_slow_handover_takes_the_newest_files_and_map_sends_the_rest_again() {
 /// The large file takes 40 s, which is four scans, and the replica shows nothing of it meanwhile.
 #[test]
 fn full_third_copies_wait_for_the_upload_of_a_large_file() {
-    on_bench(5, |bench| {
+    on_cluster(5, |bench| {
         let one = bench.desktop(1);
-        bench.up()?;
         at_home(one, "gaggle volume create data; seq 99999 > first; head -c 250MB /dev/urandom > large")?
             .ok()?;
         bench.shape_links(50)?;

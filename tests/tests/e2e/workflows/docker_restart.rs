@@ -2,7 +2,7 @@
 
 use super::PATIENCE;
 use anyhow::ensure;
-use gaggle_lab::bench::{Desktop, on_bench, poll};
+use gaggle_lab::bench::{Desktop, on_cluster, poll};
 use gaggle_lab::testing::kube::pod;
 use serde_json::{Value, json};
 
@@ -30,8 +30,7 @@ fn workflow(name: &str, node: &Desktop) -> Value {
 
 #[test]
 fn a_step_runs_again_if_docker_may_have_lost_its_result() {
-    on_bench(1, |bench| {
-        bench.up()?;
+    on_cluster(1, |bench| {
         let node = bench.desktop(1);
         // Without a running container, Docker starts as after a reboot, which interrupts all steps.
         node.apply(&pod("bystander", "sleep 100000"))?;

@@ -2,7 +2,7 @@
 
 use super::PATIENCE;
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Desktop, on_bench};
+use gaggle_lab::bench::{Desktop, on_cluster};
 use gaggle_lab::seed::Seed;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -62,8 +62,7 @@ fn finished(client: &Desktop) -> Result<BTreeMap<String, Value>> {
 
 #[test]
 fn full_random_dags_give_sequential_results_when_nodes_lose_power() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         bench.each(Desktop::make_kubeconfig)?;
         let (mut expected, mut seen) = (BTreeMap::new(), BTreeMap::new());
         for (workflow, outputs) in SEEDS.map(random_dag) {
@@ -88,8 +87,7 @@ fn full_random_dags_give_sequential_results_when_nodes_lose_power() {
             ensure!(count < expected.len(), "the workflows ended before a node was killed");
             println!("{count} tasks have finished: killing {}", victim.name());
             victim.power_cut()?;
-            victim.on()?;
-            victim.restart_daemon()?;
+            victim.boot()?;
         }
         bench.assembled(&[1, 2, 3])?;
         progress(bench.desktop(1), expected.len())?;

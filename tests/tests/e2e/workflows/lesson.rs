@@ -3,7 +3,7 @@
 use super::cloud::Cloud;
 use super::{PATIENCE, files, play_all, stand_ins};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Outcome, on_bench};
+use gaggle_lab::bench::{Bench, Desktop, Outcome, on_bench, on_cluster};
 use gaggle_tests::corpus;
 use gaggle_tests::script::{Line, line, play, without};
 use std::collections::BTreeMap;
@@ -128,10 +128,7 @@ fn submit(node: &Desktop, dir: &Path, name: &str) -> Result<Outcome> {
 #[test]
 #[ignore = "needs GAGGLE_CORPUS"]
 fn full_the_lessons_workflows_run() {
-    on_bench(3, |bench| {
-        bench.up()?;
-        run_without_buckets(bench, "true")
-    });
+    on_cluster(3, |bench| run_without_buckets(bench, "true"));
 }
 
 /// `adapt` is a shell line that edits the lessons' files first.
@@ -162,8 +159,7 @@ fn full_the_lessons_workflows_with_buckets_run() {
         let (dir, node, mut failures) = (files(bench)?, bench.desktop(1), Vec::new());
         let cloud = Cloud::start(bench, &dir, &["mystorage", "yourstorage"])?;
         // One step asks for three CPUs.
-        bench.each(|node| node.start_daemon(&cloud.trusting("all.crt").arg("--cpu=4")))?;
-        bench.assembled(&[1, 2, 3])?;
+        bench.up_with(&[1, 2, 3], &cloud.trusting("all.crt").arg("--cpu=4"))?;
         let workflows = lay_out(bench, &dir, true)?;
         play(node, &dir, BUCKET_SETUP)?;
         for (name, text) in &workflows {

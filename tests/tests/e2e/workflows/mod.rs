@@ -12,7 +12,7 @@ mod stand_ins;
 mod unusual;
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Running, on_bench};
+use gaggle_lab::bench::{Bench, Desktop, Running, on_cluster};
 use gaggle_tests::script::{Line, line, play, refused, without};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -166,8 +166,7 @@ fn play_all(node: &Desktop, dir: &Path, lines: &[Line]) -> Result<()> {
 
 #[test]
 fn workflows_run_and_survive_the_loss_of_the_leader() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let dir = files(bench)?;
         let _servers = prepare(bench, &dir)?;
         play(
@@ -213,8 +212,7 @@ fn ends_without_repeating_the_first_step(bench: &Bench, client: &Desktop, victim
 
 #[test]
 fn full_a_workflow_continues_after_all_nodes_were_switched_off() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let (dir, node) = (files(bench)?, bench.desktop(1));
         let _servers = prepare(bench, &dir)?;
         let start = [
@@ -234,8 +232,7 @@ fn full_a_workflow_continues_after_all_nodes_were_switched_off() {
 #[test]
 fn full_hera_submits_and_waits() {
     let python = crate::python::python().expect("cannot install the Python clients");
-    on_bench(1, |bench| {
-        bench.up()?;
+    on_cluster(1, |bench| {
         let node = bench.desktop(1);
         let field = |path: &str| node.kubectl(&format!("config view --raw -o jsonpath={path}"))?.ok();
         field("{..certificate-authority-data} | base64 -d > ~/ca.pem")?;

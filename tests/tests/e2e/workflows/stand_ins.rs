@@ -83,8 +83,7 @@ pub(super) fn load(bench: &Bench, manifests: &str) -> Result<()> {
             let [entrypoint, command] =
                 [entrypoint, command].map(|words| words.split_whitespace().map(Into::into).collect());
             let image = Image::named(&names.iter().map(String::as_str).collect::<Vec<_>>());
-            let file = bench.image(&Image { entrypoint, command, over: Some(over.clone()), ..image })?;
-            bench.each(|node| node.load(&file))?;
+            bench.load(&Image { entrypoint, command, over: Some(over.clone()), ..image })?;
         }
     }
     Ok(())

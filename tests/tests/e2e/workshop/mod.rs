@@ -149,8 +149,7 @@ fn guests_behind_nat_work_together_and_vanish_at_once() {
         map_without_the_guests(bench, &dir, &[2, 3, 4], &["d2", "d3", "d4"].map(String::from))?;
         play(host, &dir, &[AFTER_THE_GUESTS, INVITING].concat())?;
 
-        laptop.on()?;
-        laptop.restart_daemon()?;
+        laptop.boot()?;
         shows(bench, laptop, 2, &json!({"roster": 1}))?;
         host.stop_daemon()?;
         ensure!(host.daemon_log().contains("this was the last node"), "the host waited for a guest");

@@ -43,8 +43,7 @@ pub(super) fn scale(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>
     eprintln!("  one node: {alone:.1} s");
     let remote = arguments.xrootd.as_deref().map(|prefix| over_xrootd(bench, prefix)).transpose()?;
     let cpu = format!("{}m", 10 * CPU_PERCENT);
-    bench.each(|node| node.start_daemon(&Up::default().arg("--cpu").arg(&cpu)))?;
-    bench.assembled(&[1, 2, 3, 4])?;
+    bench.up_with(&[1, 2, 3, 4], &Up::default().arg("--cpu").arg(&cpu))?;
     let measure = || {
         let before = sent_mib(bench.desktops())?;
         let line = format!(

@@ -109,8 +109,7 @@ pub(crate) fn main(arguments: Arguments) -> Result<()> {
         for round in 1..=*rounds {
             eprintln!("round {round} of {rounds}");
             let bench = Bench::new(BenchConfig { binary: binary.clone(), ..BenchConfig::desktops(nodes) })?;
-            let busybox = bench.image(&Image::busybox())?;
-            bench.each(|node| node.load(&busybox))?;
+            bench.load(&Image::busybox())?;
             results.push(measure(&bench, &arguments).with_context(|| bench.report())?);
         }
         for (index, (name, _)) in results[0][0].iter().enumerate() {
@@ -255,8 +254,7 @@ fn taskvine(bench: &Bench, peers: &Path, programs: &[&str]) -> Result<Vec<f64>> 
 /// Switches a lost node on again, and waits for the third copies, which would count as traffic of the next run.
 fn restore(bench: &Bench) -> Result<()> {
     for node in bench.desktops().iter().filter(|node| !node.is_on()) {
-        node.on()?;
-        node.restart_daemon()?;
+        node.boot()?;
     }
     bench.assembled(&Vec::from_iter(1..=bench.desktops().len()))?;
     poll(DEADLINE, "all copies", || bench.desktop(1).gaggle("volume check")?.ok().map(Some)).map(drop)
