@@ -52,8 +52,8 @@ fn users_may_what_their_roles_say_until_they_are_revoked_or_their_time_is_over()
             ensure!(said.contains(why), "{line}: {said}");
             Ok(())
         };
-        bench.wait_until(SOON, "the role to be given", || {
-            Ok(kubectl_as(one, &viewer, "get pods -A")?.success().then_some(()))
+        bench.eventually(SOON, "the role to be given", || {
+            Ok(kubectl_as(one, &viewer, "get pods -A")?.success())
         })?;
         may_not(
             &viewer,
@@ -109,39 +109,39 @@ fn users_may_what_their_roles_say_until_they_are_revoked_or_their_time_is_over()
         leader.power_cut()?;
         let elsewhere = at(&viewer, one, two)?;
         for (desktop, file) in [(one, &viewer), (two, &elsewhere)] {
-            bench.wait_until(RECOVERS, "an answer without the leader", || {
-                Ok(kubectl_as(desktop, file, "get pods -A")?.success().then_some(()))
+            bench.eventually(RECOVERS, "an answer without the leader", || {
+                Ok(kubectl_as(desktop, file, "get pods -A")?.success())
             })?;
         }
         bench.cut(&[&[one.index()], &[two.index()]])?;
-        bench.wait_until(RECOVERS, "the quorum to be gone", || Ok((!one.status()?.quorum).then_some(())))?;
+        one.loses_quorum(RECOVERS)?;
         kubectl_as(one, &viewer, "get pods -A")?.ok()?;
         let late = kubeconfig(one, one, "lars", "")?;
         kubectl_as(one, &late, "auth whoami")?.ok()?;
         // Taken back where nobody orders anything: at once here, there as soon as it is heard of.
         let said = one.gaggle("kubeconfig --revoke vera")?;
         ensure!(said.success() && said.stderr.contains("no quorum"), "{said}");
-        bench.wait_until(SOON, "the revocation to be heeded", || {
-            Ok(is_unauthorized(&kubectl_as(one, &viewer, "get pods -A")?).then_some(()))
+        bench.eventually(SOON, "the revocation to be heeded", || {
+            Ok(is_unauthorized(&kubectl_as(one, &viewer, "get pods -A")?))
         })?;
         kubectl_as(two, &elsewhere, "get pods -A")?.ok()?;
         bench.heal()?;
-        bench.wait_until(RECOVERS, "the other desktop to hear of it", || {
-            Ok(is_unauthorized(&kubectl_as(two, &elsewhere, "get pods -A")?).then_some(()))
+        bench.eventually(RECOVERS, "the other desktop to hear of it", || {
+            Ok(is_unauthorized(&kubectl_as(two, &elsewhere, "get pods -A")?))
         })?;
         // It survives, and another one can be made.
         two.kill_daemon()?;
         two.restart_daemon()?;
-        bench.wait_until(RECOVERS, "the daemon to be back", || {
-            Ok(two.kubectl("get --raw /healthz")?.success().then_some(()))
+        bench.eventually(RECOVERS, "the daemon to be back", || {
+            Ok(two.kubectl("get --raw /healthz")?.success())
         })?;
         let again = kubectl_as(two, &elsewhere, "get pods -A")?;
         ensure!(is_unauthorized(&again), "{again}");
-        bench.wait_until(RECOVERS, "a quorum", || Ok(two.status()?.quorum.then_some(())))?;
+        bench.eventually(RECOVERS, "a quorum", || Ok(two.status()?.quorum))?;
         let anew = kubeconfig(two, two, "vera", "--role view --for 5s")?;
-        bench.wait_until(RECOVERS, "the five seconds to pass", || {
+        bench.eventually(RECOVERS, "the five seconds to pass", || {
             let said = kubectl_as(two, &anew, "get pods -A")?;
-            Ok(is_unauthorized(&said).then_some(()))
+            Ok(is_unauthorized(&said))
         })?;
         kubectl_as(two, &at(&late, one, two)?, "auth whoami")?.ok()?;
         Ok(())
@@ -257,14 +257,14 @@ pub(crate) fn programs_in_pods_speak_with_the_api_as_who_they_are(bench: &Bench)
     one.kubectl("delete serviceaccount reader")?.ok()?;
     ensure!(is_unauthorized(&with(&made)?), "its account is gone");
     ensure!(is_unauthorized(&with(&long_lived)?), "its account is gone");
-    bench.wait_until(SOON, "the Secret to go with its account", || {
-        Ok((!one.kubectl("get secret reader-token")?.success()).then_some(()))
+    bench.eventually(SOON, "the Secret to go with its account", || {
+        Ok(!one.kubectl("get secret reader-token")?.success())
     })?;
     // Every namespace has what its pods need.
     one.kubectl("create namespace new")?.ok()?;
-    bench.wait_until(SOON, "the account and the certificate of a new namespace", || {
+    bench.eventually(SOON, "the account and the certificate of a new namespace", || {
         let there = one.kubectl("get -n new serviceaccount/default configmap/kube-root-ca.crt")?;
-        Ok(there.success().then_some(()))
+        Ok(there.success())
     })?;
     Ok(())
 }

@@ -150,9 +150,9 @@ fn full_groups_that_were_founded_apart_become_one() {
         let whole = bench.assembled(&[1, 2, 3])?;
         ensure!(whole.group == large.group, "the smaller one must yield: {whole:?}");
         for desktop in bench.desktops() {
-            bench.wait_until(SOON, "both sides' objects to be everywhere", || {
+            bench.eventually(SOON, "both sides' objects to be everywhere", || {
                 let there = desktop.kubectl("get configmap of-two of-one -o name")?.ok()?;
-                Ok((there.lines().count() == 2).then_some(()))
+                Ok(there.lines().count() == 2)
             })?;
         }
         Ok(())
@@ -185,14 +185,14 @@ fn a_wrong_passphrase_gets_nothing_and_is_told_so() {
         one.kubectl("create configmap private --from-literal=a=b")?.ok()?;
         let peer = format!("--peer={}:7474", one.address());
         two.start_daemon(&Up::passphrase("velvet-thunder-orchid-basalt-nimble-harbor").arg(peer))?;
-        bench.wait_until(SOON, "the stranger to be told that its phrase differs", || {
+        bench.eventually(SOON, "the stranger to be told that its phrase differs", || {
             let log = two.daemon_log();
             let told = log.lines().any(|line| {
                 let line = line.to_lowercase();
                 line.contains("phrase")
                     && ["differ", "wrong", "another", "not the same"].iter().any(|w| line.contains(w))
             });
-            Ok(told.then_some(()))
+            Ok(told)
         })?;
         let cluster = bench.assembled(&[1])?;
         ensure!(cluster.nodes.len() == 1, "the stranger got in: {cluster:?}");

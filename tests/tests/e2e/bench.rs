@@ -1,7 +1,7 @@
 //! The bench itself, without gaggle: what the other suites take for granted.
 
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, BenchConfig, Image, poll, with_bench};
+use gaggle_lab::bench::{Bench, BenchConfig, Image, eventually, with_bench};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -54,9 +54,9 @@ fn full_containers_live_and_die_with_their_desktop() {
         ensure!(!two.is_on(), "off");
         bench.each(gaggle_lab::bench::Desktop::on)?;
         ensure!(one.docker("inspect -f '{{.State.Running}}' gone")?.ok()?.trim() == "false", "it died");
-        bench.wait_until(Duration::from_secs(30), "the container to come back by itself", || {
+        bench.eventually(Duration::from_secs(30), "the container to come back by itself", || {
             let state = two.docker("inspect -f '{{.State.Running}}' stays")?.ok()?;
-            Ok((state.trim() == "true").then_some(()))
+            Ok(state.trim() == "true")
         })?;
         ensure!(reaches(bench, 1, 2)?, "the cable is back");
 
@@ -93,8 +93,8 @@ fn nothing_stays_behind() {
     assert!(panicked.is_err(), "the panic must reach the test");
     assert!(!dir.exists(), "{} is still there", dir.display());
     // Dead at once; a parent's note of it may follow a moment later.
-    let gone = poll(Duration::from_secs(5), "the processes to be gone", || {
-        Ok(processes.iter().all(|pid| !PathBuf::from(format!("/proc/{pid}")).exists()).then_some(()))
+    let gone = eventually(Duration::from_secs(5), "the processes to be gone", || {
+        Ok(processes.iter().all(|pid| !PathBuf::from(format!("/proc/{pid}")).exists()))
     });
     assert!(gone.is_ok(), "some of {processes:?} still run");
     let names = |dir: &str| -> Vec<String> {

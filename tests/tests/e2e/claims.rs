@@ -1,7 +1,7 @@
 //! Claims on volumes that live on one node or outside the cluster: `local`, `hostPath` and `nfs`.
 
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, poll};
+use gaggle_lab::bench::{Bench, Desktop, eventually, poll_for_text};
 use gaggle_lab::testing::kube::{SOON, node_of, pod_on};
 use serde_json::{Value, json};
 
@@ -27,11 +27,7 @@ fn pod_with(name: &str, node: Option<&str>, mut volume: Value, line: &str) -> Re
 
 #[track_caller]
 fn until_output(desktop: &Desktop, command: &str, words: &str) -> Result<()> {
-    poll(SOON, &format!("{words:?} from kubectl {command}"), || {
-        let output = desktop.kubectl(command)?.ok()?;
-        ensure!(output.contains(words), "{output}");
-        Ok(Some(()))
-    })
+    poll_for_text(SOON, &[words], || desktop.kubectl(command)?.ok())
 }
 
 fn a_stateful_set_keeps_its_local_volume(bench: &Bench) -> Result<()> {
@@ -62,8 +58,8 @@ fn a_stateful_set_keeps_its_local_volume(bench: &Bench) -> Result<()> {
     ensure!(!files()?.is_empty(), "the files of a claim in use are gone");
     one.kubectl("delete statefulset db")?.ok()?;
 
-    poll(SOON, "the deleted volume", || {
-        Ok(one.gaggle("volume ls --deleted")?.ok()?.contains("data-db-0").then_some(()))
+    eventually(SOON, "the deleted volume", || {
+        Ok(one.gaggle("volume ls --deleted")?.ok()?.contains("data-db-0"))
     })?;
     one.gaggle("volume restore data-db-0")?.ok()?;
     one.apply(&set.to_string())?;

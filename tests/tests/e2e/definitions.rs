@@ -89,16 +89,16 @@ fn kinds_that_people_define_are_kinds_like_any_other_on_every_desktop() {
         for name in ["crontabs.stable.example.com", "workflows.flows.example.com"] {
             one.kubectl(&format!("wait --for=condition=established --timeout=30s crd/{name}"))?.ok()?;
         }
-        bench.wait_until(SOON, "another desktop to serve it", || {
+        bench.eventually(SOON, "another desktop to serve it", || {
             let listed = two.kubectl("api-resources --api-group=stable.example.com --no-headers")?.ok()?;
-            Ok(listed.contains("CronTab").then_some(()))
+            Ok(listed.contains("CronTab"))
         })?;
         used_from_another_desktop(two, three)?;
         workflows_keep_what_nobody_described(two)?;
 
         // Without a quorum an object is kept and adopted, as of any kind.
         bench.cut(&[&[1, 2], &[3]])?;
-        bench.wait_until(SOON, "the minority to notice", || Ok((!three.status()?.quorum).then_some(())))?;
+        three.loses_quorum(SOON)?;
         let kept = three.kubectl_with("create -f -", &crontab("lone", "cronSpec: '* * * * *'"))?;
         ensure!(kept.success() && kept.stderr.contains("Warning:"), "{kept}");
         let unseen = three.gaggle("get ct lone")?.refused()?;
@@ -107,9 +107,9 @@ fn kinds_that_people_define_are_kinds_like_any_other_on_every_desktop() {
         three.kubectl_with("apply -f -", &again)?.ok()?;
         three.gaggle_with("apply -f -", &again)?.ok()?;
         bench.heal()?;
-        bench.wait_until(SOON, "what was kept to be adopted", || {
+        bench.eventually(SOON, "what was kept to be adopted", || {
             let found = one.kubectl("get ct lone --ignore-not-found -o name")?.ok()?;
-            Ok((!found.is_empty()).then_some(()))
+            Ok(!found.is_empty())
         })?;
 
         let defined = one.get("crd", "crontabs.stable.example.com")?;

@@ -70,9 +70,9 @@ fn comes_back_from(files: &[(&str, Damage)], set_aside: Option<&str>) {
         }
         // It votes again, and with what it has: it and one other go on without the leader.
         leader.power_cut()?;
-        bench.wait_until(RECOVERS, "a leader among the two that are left", || {
+        bench.eventually(RECOVERS, "a leader among the two that are left", || {
             let now = victim.status()?;
-            Ok((now.quorum && now.leader != after.leader).then_some(()))
+            Ok(now.quorum && now.leader != after.leader)
         })?;
         victim.kubectl("create configmap after --from-literal=a=b")?.ok()?;
         ensure!(has(victim, "before")? && has(victim, "meanwhile")?, "something acknowledged is lost");
@@ -113,7 +113,7 @@ fn full_a_desktop_alone_with_a_damaged_log_says_what_is_lost_and_has_what_was_as
         one.damage("raft/raft.log", Damage::Flip(0))?;
         one.restart_daemon()?;
         bench.assembled(&[1])?;
-        bench.wait_until(SOON, "what was asked for", || Ok(has(one, "asked-for")?.then_some(())))?;
+        bench.eventually(SOON, "what was asked for", || has(one, "asked-for"))?;
         one.replicas("web", 2, RECOVERS)?;
         let log = one.daemon_log();
         ensure!(log.contains("no other node has a copy") && log.contains("raft.damaged-1"), "{log}");
@@ -271,10 +271,10 @@ fn full_a_docker_that_is_stuck_makes_its_desktop_not_ready_and_costs_no_pod() {
         ensure!(has(one, "while-stuck")?, "the write got lost");
         // Pods for it wait; they are not given to an engine that does not answer.
         one.kubectl("scale deployment web --replicas=5")?.ok()?;
-        bench.wait_until(SOON, "the fifth pod to run where Docker answers", || {
+        bench.eventually(SOON, "the fifth pod to run where Docker answers", || {
             let pods = one.list("pods", "-l app=web")?;
             let on_one = pods.iter().filter(|pod| is_ready(pod) && pod["spec"]["nodeName"] == "d1").count();
-            Ok((on_one == 3 && pods.len() == 5).then_some(()))
+            Ok(on_one == 3 && pods.len() == 5)
         })?;
         two.engine().signal(Signal::SIGCONT)?;
         bench.assembled(&[1, 2])?;

@@ -51,9 +51,7 @@ fn clone_is_refused(bench: &Bench, prepare: impl Fn(&Desktop) -> Result<()>) -> 
     let all: Vec<usize> = (1..=bench.desktops().len()).collect();
     let (members, original, clone) = (&all[..all.len() - 1], bench.desktop(1), bench.desktop(all.len()));
     bench.up_with(members, &Up::default())?;
-    bench.wait_until(SOON, "its address file", || {
-        Ok(original.data_dir().join("addresses").exists().then_some(()))
-    })?;
+    bench.eventually(SOON, "its address file", || Ok(original.data_dir().join("addresses").exists()))?;
     original.kill_daemon()?;
     ensure!(Command::new("cp").arg("-aT").args([original.data_dir(), clone.data_dir()]).status()?.success());
     prepare(clone)?;

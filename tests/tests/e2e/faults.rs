@@ -286,11 +286,7 @@ fn full_a_minority_reads_keeps_writes_and_schedules_nothing() {
         three.apply(&deployment("web", 3))?;
         three.replicas("web", 3, SOON)?;
         bench.cut(&[&[1, 2], &[3]])?;
-        bench.wait_until(SOON, "the minority to notice", || {
-            let cluster = three.status()?;
-            ensure!(!cluster.quorum, "{cluster:?}");
-            Ok(Some(()))
-        })?;
+        three.loses_quorum(SOON)?;
         ensure!(three.kubectl("get pods -o name")?.ok()?.lines().count() >= 3, "reads go on");
         let kept = three.kubectl("create configmap kept --from-literal=a=b")?;
         ensure!(kept.success() && kept.stderr.contains("Warning:"), "kept, and said to be: {kept}");
@@ -298,9 +294,9 @@ fn full_a_minority_reads_keeps_writes_and_schedules_nothing() {
         bench.heal()?;
         bench.assembled(&[1, 2, 3])?;
         for desktop in bench.desktops() {
-            bench.wait_until(SOON, "both writes to be everywhere", || {
+            bench.eventually(SOON, "both writes to be everywhere", || {
                 let names = desktop.kubectl("get configmap kept ordered -o name")?.ok()?;
-                Ok((names.lines().count() == 2).then_some(()))
+                Ok(names.lines().count() == 2)
             })?;
         }
         three.replicas("web", 3, RECOVERS)?;
@@ -377,9 +373,9 @@ fn an_engine_may_die_and_come_back() {
         one.replicas("web", 4, SOON)?;
         let before = containers(two)?;
         two.kill_engine()?;
-        bench.wait_until(SOON, "the desktop without an engine to be said not ready", || {
+        bench.eventually(SOON, "the desktop without an engine to be said not ready", || {
             let cluster = one.status()?;
-            Ok(cluster.nodes.iter().any(|node| node.name == "d2" && !node.ready).then_some(()))
+            Ok(cluster.nodes.iter().any(|node| node.name == "d2" && !node.ready))
         })?;
         two.start_engine()?;
         bench.assembled(&[1, 2])?;
@@ -400,9 +396,9 @@ fn full_a_suspended_desktop_comes_back() {
         awake.replicas("web", 3, SOON)?;
         bench.desktop(sleeper).suspend()?;
         let name = bench.desktop(sleeper).name();
-        bench.wait_until(RECOVERS, "the sleeper to be missed", || {
+        bench.eventually(RECOVERS, "the sleeper to be missed", || {
             let cluster = awake.status()?;
-            Ok(cluster.nodes.iter().any(|node| node.name == name && !node.ready).then_some(()))
+            Ok(cluster.nodes.iter().any(|node| node.name == name && !node.ready))
         })?;
         bench.desktop(sleeper).resume()?;
         bench.assembled(&[1, 2, 3])?;

@@ -1,7 +1,7 @@
 //! A cluster acts when more than half of it is there, whoever votes; and with less when people say so.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, Up, on_bench};
+use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, Up, on_bench, poll_for_text};
 use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, is_ready, node_of, summary};
 use std::time::{Duration, Instant};
 
@@ -43,11 +43,11 @@ pub(crate) fn five_with_three_voters(bench: &Bench) -> Result<ClusterStatus> {
     bench.each(|desktop| desktop.start_daemon(&up()))?;
     let cluster = together(bench, &[1, 2, 3, 4, 5], 3, Duration::from_secs(90))?;
     // While the roster grows, more than half of the smaller one is needed as well: each is to know that this is over.
-    bench.wait_until(SOON, "a roster of five", || {
+    bench.eventually(SOON, "a roster of five", || {
         let over = |desktop: &Desktop| {
             desktop.daemon_log().contains("a majority acknowledged the member list of 5 nodes")
         };
-        Ok(bench.desktops().iter().any(over).then_some(()))
+        Ok(bench.desktops().iter().any(over))
     })?;
     bench.desktop(1).write("five")?;
     bench.everywhere(&[1, 2, 3, 4, 5], &["five".to_owned()])?;
@@ -222,20 +222,11 @@ fn full_one_of_three_waits_until_people_say_go_on() {
         ensure!(!refused.success() && refused.stderr.contains("nothing to recover"), "{refused}");
         bench.desktop(2).power_cut()?;
         bench.desktop(3).power_cut()?;
-        bench.wait_until(SOON, "the one that is left to notice", || {
-            let seen = one.status()?;
-            ensure!(!seen.quorum, "{seen:?}");
-            Ok(Some(()))
-        })?;
+        one.loses_quorum(SOON)?;
         let kept = one.kubectl("create configmap kept --from-literal=a=b")?;
         ensure!(kept.success() && kept.stderr.contains("Warning"), "kept, and said to be: {kept}");
-        bench.wait_until(SOON, "status to say what is missing and what can be done", || {
-            let table = one.gaggle("status")?.ok()?;
-            ensure!(
-                table.contains("1 of 3 nodes are reachable") && table.contains("gaggle recover"),
-                "{table}"
-            );
-            Ok(Some(()))
+        poll_for_text(SOON, &["1 of 3 nodes are reachable", "gaggle recover"], || {
+            one.gaggle("status")?.ok()
         })?;
         let pods = one.list("pods", "-l app=web")?;
         ensure!(
@@ -295,9 +286,7 @@ fn full_a_leader_that_hears_nobody_is_replaced_and_one_that_a_single_desktop_doe
         for round in 0..3 {
             bench.cut_one_way(leader, others[0])?;
             let name = bench.desktop(others[0]).name();
-            bench.wait_until(SOON, "the deaf desktop to notice", || {
-                Ok((!bench.desktop(others[0]).status()?.quorum).then_some(()))
-            })?;
+            bench.desktop(others[0]).loses_quorum(SOON)?;
             bench.desktop(leader).write(&format!("without-{name}-{round}"))?;
             bench.heal()?;
             let healed = bench.assembled(&[1, 2, 3])?;

@@ -1,7 +1,7 @@
 //! Images: loaded on one desktop or pulled from a registry, run on any.
 
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Image, LOGIN, on_bench, on_cluster, poll};
+use gaggle_lab::bench::{Bench, Desktop, Image, LOGIN, on_bench, on_cluster, poll, poll_for_text};
 use gaggle_lab::testing::kube::{SOON, pod_on};
 use gaggle_tests::layers::enter;
 use serde_json::Value;
@@ -223,11 +223,8 @@ fn full_a_node_pulls_when_the_one_that_it_waits_for_is_lost() {
         // Only the first receives bytes.
         for (node, sign) in [("d2", format!("{pulling}: ")), ("d3", pulling)] {
             one.apply(&pod_on(node, Some(node), &name, "test -s /noise"))?;
-            poll(SOON, &format!("{node} to say {sign:?}"), || {
-                let events =
-                    one.kubectl(&format!("get events --field-selector involvedObject.name={node}"))?.ok()?;
-                ensure!(events.contains(&sign), "{events}");
-                Ok(Some(()))
+            poll_for_text(SOON, &[sign.as_str()], || {
+                one.kubectl(&format!("get events --field-selector involvedObject.name={node}"))?.ok()
             })?;
         }
         bench.desktop(2).power_cut()?;

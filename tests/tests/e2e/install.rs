@@ -209,10 +209,10 @@ fn full_the_service_survives_restart_upgrade_and_reboot() -> Result<()> {
             format!("grep -rlF -D skip {passphrase} /etc/systemd/system {}", two.data_dir().display());
         // The daemon may remove a file under grep, which then exits with 2.
         let mut found = String::new();
-        bench.wait_until(Duration::from_secs(20), "a complete search for the passphrase", || {
+        bench.eventually(Duration::from_secs(20), "a complete search for the passphrase", || {
             let searched = two.exec(&search)?;
             found += &searched.stdout;
-            Ok((searched.code < 2).then_some(()))
+            Ok(searched.code < 2)
         })?;
         ensure!(found.is_empty(), "the passphrase is in {found}");
         two.load(&bench.image(&gaggle_lab::bench::Image::busybox())?)?;

@@ -13,7 +13,7 @@ fn two_edits_of_one_object_are_both_there_and_of_one_field_one_is_and_it_is_said
         one.replicas("web", 1, SOON)?;
         one.kubectl("create secret generic key --from-literal=word=first")?.ok()?;
         bench.cut(&[&[1, 2], &[3]])?;
-        bench.wait_until(SOON, "the minority to notice", || Ok((!three.status()?.quorum).then_some(())))?;
+        three.loses_quorum(SOON)?;
         let merge = |patch: &str| format!("patch deployment web --type=merge -p '{patch}'");
         one.kubectl(&merge(r#"{"metadata":{"labels":{"side":"most"}},"spec":{"replicas":2}}"#))?.ok()?;
         one.kubectl(r#"patch secret key --type=merge -p '{"stringData":{"word":"hunter2"}}'"#)?.ok()?;

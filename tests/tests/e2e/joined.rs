@@ -117,9 +117,7 @@ fn full_whom_one_group_has_evicted_the_other_one_loses_too() {
             ensure!(done.code == 0, "{done:?}");
             Ok(Some(()))
         })?;
-        bench.wait_until(SOON, "the third to know that it is alone", || {
-            Ok((!evicted.status()?.quorum).then_some(()))
-        })?;
+        evicted.loses_quorum(SOON)?;
         bench.cut(&[&[1, 2], &[3, 4, 5]])?;
         let joined = bench.assembled(&[3, 4, 5])?.group;
         ensure!(joined == theirs, "its own group {ours} is out of its reach, and it went to {joined}");

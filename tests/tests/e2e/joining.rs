@@ -9,9 +9,9 @@ const SPACED: &str = "marble tunnel orchard velvet harbor quiz";
 
 #[track_caller]
 fn says(bench: &Bench, node: &Desktop, passphrases: &[&str]) -> Result<()> {
-    bench.wait_until(SOON, &format!("{} to say {passphrases:?}", node.name()), || {
+    bench.eventually(SOON, &format!("{} to say {passphrases:?}", node.name()), || {
         let log = node.daemon_log();
-        Ok(passphrases.iter().all(|passphrase| log.contains(passphrase)).then_some(()))
+        Ok(passphrases.iter().all(|passphrase| log.contains(passphrase)))
     })
 }
 

@@ -136,7 +136,7 @@ fn full_down_without_quorum_keeps_a_hosts_state_and_erases_a_guest() {
         bench.wait_until(SOON, "the guest", || guest.gaggle("get node d4")?.ok().map(Some))?;
         three.make_kubeconfig()?;
         bench.cut(&[&[1, 2], &[3], &[4]])?;
-        bench.wait_until(SOON, "the partition", || Ok((!three.status()?.quorum).then_some(())))?;
+        three.loses_quorum(SOON)?;
 
         guest.down()?;
         ensure!(files(guest)? == "lock options.json", "{}", files(guest)?);

@@ -55,9 +55,9 @@ fn full_a_suspended_desktop_is_dead_to_others_and_takes_nobody_for_dead_when_it_
         let witness = bench.desktop(if victim == 1 { 2 } else { 1 });
         let (sleeper, before) = (bench.desktop(victim), deaths(bench.desktop(victim)));
         sleeper.suspend()?;
-        bench.wait_until(SOON, "the others to miss it", || {
+        bench.eventually(SOON, "the others to miss it", || {
             let seen = witness.status()?;
-            Ok((seen.ready().len() == 2).then_some(()))
+            Ok(seen.ready().len() == 2)
         })?;
         sleeper.resume()?;
         bench.assembled(&[1, 2, 3])?;

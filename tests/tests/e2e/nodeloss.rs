@@ -3,7 +3,7 @@
 
 use crate::autoscaling::job;
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, on_bench, on_cluster};
+use gaggle_lab::bench::{Bench, Desktop, on_bench, on_cluster, poll_for_text};
 use gaggle_lab::testing::kube::{RECOVERS, SOON, is_ready, node_of, pod, summary};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -129,8 +129,8 @@ fn a_long_task_outlasts_a_short_outage_and_moves_after_a_long_one() {
         ensure!(after["status"]["containerStatuses"] == before["status"]["containerStatuses"], "{after}");
 
         bench.desktop(worker[0]).crash()?;
-        bench.wait_until(RECOVERS, "the task to move", || {
-            Ok((node_of(&leader.replicas("task", 1, SOON)?[0]) != name).then_some(()))
+        bench.eventually(RECOVERS, "the task to move", || {
+            Ok(node_of(&leader.replicas("task", 1, SOON)?[0]) != name)
         })?;
         ensure!(leader.get("job", "task")?["status"]["failed"].is_null(), "it used a retry");
         Ok(())
@@ -146,10 +146,8 @@ fn an_identity_never_runs_on_both_sides_of_a_cut() {
         let pods = one.replicas("db", 3, SOON)?;
         let alone = on_desktop(&pods, "d3")?;
         bench.cut(&[&[1, 2], &[3]])?;
-        bench.wait_until(SOON, "it to be said why the pod waits", || {
-            let said = one.kubectl(&format!("describe pod {alone}"))?.ok()?;
-            ensure!(said.contains("IdentityHeld") && said.contains("may still run it"), "{said}");
-            Ok(Some(()))
+        poll_for_text(SOON, &["IdentityHeld", "may still run it"], || {
+            one.kubectl(&format!("describe pod {alone}"))?.ok()
         })?;
         moved(bench, one, &alone, "d3")?;
         never_twice(&out)?;
@@ -371,11 +369,9 @@ fn full_a_daemon_that_is_soon_back_keeps_its_identity_and_has_one_guard() {
         // For longer than the leader waits before it frees the identity of a silent desktop.
         let now = || lives(&out.join(&kept)).map(|lives| lives.iter().map(|life| life.2).fold(0.0, f64::max));
         let until = now()? + 15.0;
-        bench.wait_until(SOON, "the identity to run on", || Ok((now()? > until).then_some(())))?;
+        bench.eventually(SOON, "the identity to run on", || Ok(now()? > until))?;
         ensure!(never_twice(&out)? == 3, "a container was started anew: {:?}", lives(&out.join(&kept))?);
         victim.down()?;
-        bench.wait_until(SOON, "the guard to end with its daemon", || {
-            Ok(guards(victim).is_empty().then_some(()))
-        })
+        bench.eventually(SOON, "the guard to end with its daemon", || Ok(guards(victim).is_empty()))
     });
 }

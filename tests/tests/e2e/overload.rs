@@ -2,7 +2,9 @@
 
 use crate::founding::{again, five_with_three_voters};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, Image, Outcome, Running, on_bench, on_cluster, poll};
+use gaggle_lab::bench::{
+    Bench, ClusterStatus, Desktop, Image, Outcome, Running, eventually, on_bench, on_cluster, poll,
+};
 use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use nix::libc;
 use std::fs;
@@ -106,7 +108,7 @@ fn slow_nodes_keep_their_epoch_and_tasks_and_a_stuck_leader_is_replaced() {
         let scheduled_tasks = || {
             anyhow::Ok(events(node, "Scheduled")?.iter().filter(|it| !it.contains("image-trial-")).count())
         };
-        poll(SOON, "the first task", || Ok((scheduled_tasks()? > 0).then_some(())))?;
+        eventually(SOON, "the first task", || Ok(scheduled_tasks()? > 0))?;
         bench.each(|node| node.starve(8).and_then(|()| node.slow_disk(Some(5))))?;
         std::thread::sleep(Duration::from_secs(15));
         ensure!(leader.throttled()? > 0, "the leader was never short of CPU");
@@ -127,17 +129,17 @@ fn slow_nodes_keep_their_epoch_and_tasks_and_a_stuck_leader_is_replaced() {
             let slices = raft_time_slices(leader)? - earlier;
             ensure!(slices > 12, "Raft does not run on its own thread, which woke {slices} times");
             has_same_leader(others[0], &before)?;
-            poll(RECOVERS, "another leader", || {
+            eventually(RECOVERS, "another leader", || {
                 let now = others[0].status()?;
                 ensure!(now.epoch == before.epoch, "{before:?} became {now:?}");
-                Ok((now.quorum && now.leader != before.leader).then_some(()))
+                Ok(now.quorum && now.leader != before.leader)
             })
         })?;
         ensure!(leader.daemon_log().contains(STUCK));
         let cause = format!("the previous leader, {}, is reachable", leader.name());
-        poll(SOON, "the election's Event", || {
+        eventually(SOON, "the election's Event", || {
             let all = events(others[0], "LeaderElected")?;
-            Ok((all.len() > elections && all.iter().any(|message| message.contains(&cause))).then_some(()))
+            Ok(all.len() > elections && all.iter().any(|message| message.contains(&cause)))
         })?;
         bench.assembled(&[1, 2, 3]).map(drop)
     });
@@ -175,8 +177,8 @@ fn commands_ride_out_a_restart_an_election_and_a_new_epoch() {
         // Each result arrives while later tasks still wait.
         let release = |task: usize| {
             fs::write(gates.join(task.to_string()), "")?;
-            poll(RECOVERS, &format!("result {task}"), || {
-                Ok((fs::read_dir(node.dir().join("out"))?.count() >= task).then_some(()))
+            eventually(RECOVERS, &format!("result {task}"), || {
+                Ok(fs::read_dir(node.dir().join("out"))?.count() >= task)
             })
         };
         release(1)?;
@@ -220,7 +222,7 @@ fn full_a_lone_node_leads_again_after_it_was_stuck() {
     on_cluster(1, |bench| {
         let node = bench.desktop(1);
         while_stuck(node, || {
-            poll(RECOVERS, "the warning", || Ok(node.daemon_log().contains(STUCK).then_some(())))?;
+            eventually(RECOVERS, "the warning", || Ok(node.daemon_log().contains(STUCK)))?;
             std::thread::sleep(Duration::from_secs(3));
             Ok(())
         })?;

@@ -1,7 +1,7 @@
 //! Panics, injected with `GAGGLE_INJECT_PANIC`.
 
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Desktop, Up, on_bench, poll};
+use gaggle_lab::bench::{Desktop, Up, on_bench, poll_for_text};
 use gaggle_lab::testing::kube::{SOON, deployment, pod};
 use serde_json::json;
 
@@ -12,11 +12,7 @@ fn panicking(names: &str) -> Up {
 /// Waits for an Event on each object, then deletes the Events.
 #[track_caller]
 fn reported(node: &Desktop, objects: &[&str]) -> Result<()> {
-    poll(SOON, "Events about the panics", || {
-        let events = node.kubectl("get events --field-selector reason=InternalError")?.ok()?;
-        ensure!(objects.iter().all(|object| events.contains(object)), "{events}");
-        Ok(Some(()))
-    })?;
+    poll_for_text(SOON, objects, || node.kubectl("get events --field-selector reason=InternalError")?.ok())?;
     node.kubectl("delete events --field-selector reason=InternalError")?.ok().map(drop)
 }
 

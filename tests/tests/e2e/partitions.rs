@@ -55,12 +55,7 @@ fn goes_on(bench: &Bench, side: &[usize], round: usize) -> Result<()> {
 fn holds_still(bench: &Bench, side: &[usize], round: usize) -> Result<()> {
     let before: Vec<_> = side.iter().map(|index| containers(bench.desktop(*index))).collect::<Result<_>>()?;
     for index in side {
-        let desktop = bench.desktop(*index);
-        bench.wait_until(SOON, &format!("{} to notice", desktop.name()), || {
-            let cluster = desktop.status()?;
-            ensure!(!cluster.quorum, "{cluster:?}");
-            Ok(Some(()))
-        })?;
+        bench.desktop(*index).loses_quorum(SOON)?;
     }
     let desktop = bench.desktop(side[0]);
     let few = format!("few-{round}-{}", desktop.name());
@@ -160,11 +155,7 @@ fn full_a_desktop_that_flaps_does_not_unseat_the_leader() {
         let before = leader.status()?;
         for flap in 0..FLAPS {
             bench.cut(&[&order[..2], &order[2..]])?;
-            bench.wait_until(SOON, "the one to be missed", || {
-                let cluster = bench.desktop(order[2]).status()?;
-                ensure!(!cluster.quorum, "{cluster:?}");
-                Ok(Some(()))
-            })?;
+            bench.desktop(order[2]).loses_quorum(SOON)?;
             bench.heal()?;
             bench.wait_until(SOON, "the one to be back", || {
                 let cluster = bench.desktop(order[2]).status()?;

@@ -3,7 +3,7 @@
 use crate::scenario::{self, scenarios};
 use crate::storage;
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, poll};
+use gaggle_lab::bench::{Bench, eventually, poll, poll_for_text};
 use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, node_of, pod, pod_on};
 use std::time::Duration;
 
@@ -349,11 +349,8 @@ fn a_cordoned_desktop_gets_no_pods_and_pending_ones_say_why(bench: &Bench) -> Re
     let pods = desktop.replicas("spread", 4, SOON)?;
     ensure!(pods.iter().all(|pod| node_of(pod) != "d2"), "a cordoned desktop got a pod");
     desktop.apply(&pod_on("waits", Some("d2"), "busybox", "sleep 1000"))?;
-    poll(SOON, "the reason why it is pending", || {
-        let described = desktop.kubectl("describe pod waits")?.ok()?;
-        ensure!(described.contains("FailedScheduling") && described.contains("unschedulable"), "{described}");
-        ensure!(described.contains("0/3 nodes are available"), "{described}");
-        Ok(Some(()))
+    poll_for_text(SOON, &["FailedScheduling", "unschedulable", "0/3 nodes are available"], || {
+        desktop.kubectl("describe pod waits")?.ok()
     })?;
     desktop.kubectl("uncordon d2")?.ok()?;
     desktop.pod_in("waits", &["Running"])?;
@@ -362,11 +359,7 @@ fn a_cordoned_desktop_gets_no_pods_and_pending_ones_say_why(bench: &Bench) -> Re
             "{apiVersion: v1, kind: Pod, metadata: {name: huge}, spec: {containers: [{name: main, image: busybox, \
              resources: {requests: {cpu: 1000}}}]}}",
         )?;
-    poll(SOON, "the reason why it does not fit", || {
-        let described = desktop.kubectl("describe pod huge")?.ok()?;
-        ensure!(described.contains("3 Insufficient cpu"), "{described}");
-        Ok(Some(()))
-    })
+    poll_for_text(SOON, &["3 Insufficient cpu"], || desktop.kubectl("describe pod huge")?.ok())
 }
 
 fn a_namespace_takes_what_is_in_it_along(bench: &Bench) -> Result<()> {
@@ -388,12 +381,12 @@ fn a_namespace_takes_what_is_in_it_along(bench: &Bench) -> Result<()> {
 fn gaggle_does_what_kubectl_does(bench: &Bench) -> Result<()> {
     let (one, two) = (bench.desktop(1), bench.desktop(2));
     one.gaggle_with("apply -f -", &deployment("web", 2))?.ok()?;
-    poll(RECOVERS, "two replicas", || {
+    eventually(RECOVERS, "two replicas", || {
         let pods = two.gaggle("get pods -o json")?.json()?;
         let running = pods["items"]
             .as_array()
             .map_or(0, |pods| pods.iter().filter(|pod| pod["status"]["phase"] == "Running").count());
-        Ok((running == 2).then_some(()))
+        Ok(running == 2)
     })?;
     two.gaggle("scale deployment/web --replicas=3")?.ok()?;
     one.replicas("web", 3, SOON)?;
@@ -423,7 +416,7 @@ fn a_pod_gets_its_grace(bench: &Bench) -> Result<()> {
              preStop: {{sleep: {{seconds: 2}}}}}}, \
              volumeMounts: [{{name: host, mountPath: /host}}]}}]}}}}"
         ))?;
-    poll(SOON, "the trap to be set", || Ok(dir.join("ready").exists().then_some(())))?;
+    eventually(SOON, "the trap to be set", || Ok(dir.join("ready").exists()))?;
     desktop.pod_in("polite", &["Running"])?;
     let hello = desktop.kubectl("exec polite -- cat /host/hello")?.ok()?;
     ensure!(hello.trim() == "Hello from the postStart handler", "{hello:?}");

@@ -1,7 +1,7 @@
 //! Suspend and shutdown, with stand-ins for logind. `vm::desktop` has the same with the real one.
 
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_lab::bench::{Bench, Desktop, Up, eventually, on_bench, poll};
 use gaggle_lab::testing::kube::{SOON, node_of};
 use gaggle_lab::testing::shared_volume::volume_pod;
 use serde_json::{Value, json};
@@ -35,8 +35,8 @@ fn cgroup_file(node: &Desktop, v2: &str, v1: &str) -> Result<String> {
 /// Announces a suspend, and returns when logind would go ahead with it.
 fn begin_suspend(node: &Desktop) -> Result<()> {
     node.prepare_for_sleep(true)?;
-    poll(SOON, "the delay lock to be released", || {
-        Ok((!node.inhibitors()?.contains(&"sleep delay".to_owned())).then_some(()))
+    eventually(SOON, "the delay lock to be released", || {
+        Ok(!node.inhibitors()?.contains(&"sleep delay".to_owned()))
     })?;
     let state = cgroup_file(node, "cgroup.events", "freezer.state")?;
     ensure!(state.contains("frozen 1") || state == "FROZEN", "{state}");
@@ -72,15 +72,15 @@ fn a_suspending_node_leaves_the_quorum_and_its_work_moves(bench: &Bench) -> Resu
         ensure!(seen.quorum && seen.roster == 1 && seen.leader.as_deref() == Some("d1"), "{seen:?}");
         Ok(Some(()))
     })?;
-    poll(SOON, "the task to start again on d1", || {
+    eventually(SOON, "the task to start again on d1", || {
         let running = other.list("pods", "-l app=task --field-selector status.phase=Running")?;
-        Ok(running.iter().any(|pod| node_of(pod) == "d1").then_some(()))
+        Ok(running.iter().any(|pod| node_of(pod) == "d1"))
     })?;
     laptop.resume()?;
     laptop.prepare_for_sleep(false)?;
     bench.assembled(&[1, 2])?;
     holds(laptop, &["sleep delay"])?;
-    poll(SOON, "the old task to end", || Ok(laptop.docker("ps -q")?.ok()?.is_empty().then_some(())))?;
+    eventually(SOON, "the old task to end", || Ok(laptop.docker("ps -q")?.ok()?.is_empty()))?;
     let status = &other.get("job", "task")?["status"];
     ensure!(status["succeeded"].is_null() && status["failed"].is_null(), "{status}");
     other.kubectl("delete job task")?.ok().map(drop)
@@ -91,7 +91,7 @@ fn a_pod_that_cannot_be_frozen_is_killed_with_a_reason(bench: &Bench) -> Result<
     laptop.deploy(&[volume_pod("waiter", laptop, "data", WRITER)?])?;
     // Without quorum, its next write waits inside the kernel.
     other.suspend()?;
-    poll(SOON, "the loss of quorum", || Ok((!laptop.status()?.quorum).then_some(())))?;
+    laptop.loses_quorum(SOON)?;
     begin_suspend(laptop)?;
     laptop.prepare_for_sleep(false)?;
     other.resume()?;
@@ -116,7 +116,7 @@ fn the_last_node_keeps_its_pods_over_a_suspend(laptop: &Desktop) -> Result<()> {
 fn the_last_node_stops_its_pods_at_a_shutdown(laptop: &Desktop, up: &Up) -> Result<()> {
     // Its owner has taken it back first.
     laptop.gaggle("pause")?.ok()?;
-    poll(SOON, "the freeze", || Ok(laptop.docker("ps")?.ok()?.contains("Paused").then_some(())))?;
+    eventually(SOON, "the freeze", || Ok(laptop.docker("ps")?.ok()?.contains("Paused")))?;
     laptop.set_shutting_down(true)?;
     laptop.stop_daemon()?;
     ensure!(laptop.docker("ps -q")?.ok()?.is_empty(), "containers are left");

@@ -134,7 +134,7 @@ fn work_and_data_outlast_a_rekey_and_no_credential_does() {
         wait_until_locked_out(bench, removed)?;
         let refusal = format!("! {}:", removed.address());
         let has_refused = |node: &&Desktop| node.daemon_log().contains(&refusal);
-        bench.wait_until(SOON, "a refusal", || Ok([one, two].iter().any(has_refused).then_some(())))?;
+        bench.eventually(SOON, "a refusal", || Ok([one, two].iter().any(has_refused)))?;
 
         // It has been off for an hour, and learns of the rekey before it opens anything.
         off.exec(&format!("find '{}' -type f -exec touch -d '1 hour ago' {{}} +", off.data_dir().display()))?
@@ -187,8 +187,8 @@ fn miss_a_rekey(bench: &Bench, meanwhile: &str) -> Result<()> {
         gaggle volume create data; echo text > file; gaggle volume put file data:";
     script(three, "before", before)?;
     bench.cut(&[&[1, 2], &[3]])?;
-    bench.wait_until(SOON, "the partition", || {
-        Ok((one.status()?.ready().len() == 2 && !three.status()?.quorum).then_some(()))
+    bench.eventually(SOON, "the partition", || {
+        Ok(one.status()?.ready().len() == 2 && !three.status()?.quorum)
     })?;
     one.gaggle("kubeconfig --revoke ben")?.ok()?;
     let (passphrase, _) = rekey(one)?;

@@ -2,7 +2,7 @@
 
 use crate::commands::script;
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Image, Up, on_bench, on_cluster};
+use gaggle_lab::bench::{Bench, Desktop, Image, Up, on_bench, on_cluster, poll_for_text};
 use gaggle_lab::testing::kube::SOON;
 use std::time::Duration;
 
@@ -29,12 +29,8 @@ pub(crate) fn await_erasure(bench: &Bench, markers: &[&str]) -> Result<()> {
 }
 
 #[track_caller]
-pub(crate) fn await_in(bench: &Bench, node: &Desktop, marker: &str, places: &[&str]) -> Result<()> {
-    bench.wait_until(SOON, &format!("{marker} to be in {places:?}"), || {
-        let files = files_with(node, &[marker])?;
-        ensure!(places.iter().all(|place| files.contains(place)), "{files}");
-        Ok(Some(()))
-    })
+pub(crate) fn await_in(node: &Desktop, marker: &str, places: &[&str]) -> Result<()> {
+    poll_for_text(SOON, places, || files_with(node, &[marker]))
 }
 
 /// What the node printed when it created its cluster.
@@ -78,7 +74,7 @@ fn deleted_and_replaced_values_leave_every_disk_and_reach_no_later_node() {
         one.load(&bench.image(&Image::busybox())?)?;
         one.make_kubeconfig()?;
         script(one, "used", USED)?;
-        await_in(bench, one, "USED-VALUE", &["intent.redb", "raft/", "pods/", "config.v2.json"])?;
+        await_in(one, "USED-VALUE", &["intent.redb", "raft/", "pods/", "config.v2.json"])?;
         script(one, "ended", ENDED)?;
 
         let ended = ["FIRST-VALUE", "SECOND-VALUE", "USED-VALUE", "PROXY-VALUE", "TOKEN-VALUE"];
@@ -86,14 +82,14 @@ fn deleted_and_replaced_values_leave_every_disk_and_reach_no_later_node() {
         std::thread::sleep(Duration::from_secs(3));
         late.start_daemon(&Up::default())?;
         bench.assembled(&[1, 2, 3, 4])?;
-        await_in(bench, late, "LAST-VALUE", &["intent.redb", "view"])?;
+        await_in(late, "LAST-VALUE", &["intent.redb", "view"])?;
         let files = files_with(late, &ended)?;
         ensure!(files.is_empty(), "a later node got an ended Secret: {files}");
 
         // A voter misses a deletion, which the non-voter sees.
         one.kubectl("create secret generic missed --from-literal=word=MISSED-VALUE")?.ok()?;
-        await_in(bench, three, "MISSED-VALUE", &["intent.redb", "raft/"])?;
-        await_in(bench, late, "MISSED-VALUE", &["intent.redb", "view"])?;
+        await_in(three, "MISSED-VALUE", &["intent.redb", "raft/"])?;
+        await_in(late, "MISSED-VALUE", &["intent.redb", "view"])?;
         three.kill_daemon()?;
         one.kubectl("delete secret missed")?.ok()?;
         three.restart_daemon()?;
@@ -130,8 +126,8 @@ fn offline_writes_of_secrets_merge_and_leave_no_earlier_value() {
         let uid = one.get("secret", "merged")?["metadata"]["uid"].clone();
         bench.wait_until(SOON, "the Secrets on d3", || three.get("secret", "deleted").map(Some))?;
         bench.cut(&[&[1, 2], &[3]])?;
-        bench.wait_until(SOON, "the minority to notice", || Ok((!three.status()?.quorum).then_some(())))?;
-        bench.wait_until(SOON, "the majority's quorum", || Ok(one.status()?.quorum.then_some(())))?;
+        three.loses_quorum(SOON)?;
+        bench.eventually(SOON, "the majority's quorum", || Ok(one.status()?.quorum))?;
         set(one, "merged", "a", "new")?;
         set(one, "deleted", "a", "EDITED-VALUE")?;
         set(three, "merged", "b", "new")?;

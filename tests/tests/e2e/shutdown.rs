@@ -1,7 +1,7 @@
 //! Finished work stays finished, and a node that is switched off is remembered.
 
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, on_cluster, poll};
+use gaggle_lab::bench::{Bench, Desktop, Up, eventually, on_bench, on_cluster, poll_for_text};
 use gaggle_lab::testing::kube::{SOON, pod, pod_on};
 use gaggle_lab::testing::runs::{counted_job, counted_pod};
 use nix::sys::signal::Signal;
@@ -22,7 +22,7 @@ fn start_work(node: &Desktop) -> Result<BTreeSet<String>> {
 
 /// Completes the work of [`start_work`], and checks that each piece ran once and kept its pod.
 fn finish_work(bench: &Bench, node: &Desktop, finished: &BTreeSet<String>) -> Result<()> {
-    bench.wait_until(SOON, "the merge to end, and one pod to be left running", || {
+    bench.eventually(SOON, "the merge to end, and one pod to be left running", || {
         // The unfinished pod of a group that yielded is replaced, and overlaps with its successor for a moment.
         let listed = node.list("pods", "--field-selector status.phase=Running")?;
         ensure!(listed.len() == 1, "{} pods are running", listed.len());
@@ -33,7 +33,7 @@ fn finish_work(bench: &Bench, node: &Desktop, finished: &BTreeSet<String>) -> Re
             running += desktop.docker("ps --no-trunc")?.ok()?.matches("JOB_COMPLETION_INDEX -lt").count();
         }
         ensure!(node.succeeded_pods()?.is_superset(finished), "finished pods are missing");
-        Ok((running == 1).then_some(()))
+        Ok(running == 1)
     })?;
     bench.each(|desktop| desktop.daemon().pid().map_or(Ok(()), |_| desktop.unblock_jobs()))?;
     node.job_succeeded("half", 2)?;
@@ -43,11 +43,7 @@ fn finish_work(bench: &Bench, node: &Desktop, finished: &BTreeSet<String>) -> Re
 
 #[track_caller]
 fn status_says(node: &Desktop, passphrases: &[&str]) -> Result<()> {
-    poll(SOON, &format!("the status of {} to say {passphrases:?}", node.name()), || {
-        let status = node.gaggle("status")?.ok()?;
-        ensure!(passphrases.iter().all(|passphrase| status.contains(passphrase)), "{status}");
-        Ok(Some(()))
-    })
+    poll_for_text(SOON, passphrases, || node.gaggle("status")?.ok())
 }
 
 /// Creates the at-most-once pod `single`, and checks that it waits for d3.
@@ -56,8 +52,8 @@ fn at_most_once_pod_waits(node: &Desktop) -> Result<()> {
     let mut single: Value = serde_json::from_str(&pod("single", "true"))?;
     single["metadata"]["annotations"] = json!({"gaggle.dev/at-most-once": "true"});
     node.apply(&single.to_string())?;
-    poll(SOON, "the pod to say why it waits", || {
-        Ok(node.get("pod", "single")?["status"].to_string().contains("resumed without d3").then_some(()))
+    eventually(SOON, "the pod to say why it waits", || {
+        Ok(node.get("pod", "single")?["status"].to_string().contains("resumed without d3"))
     })
 }
 
@@ -176,9 +172,9 @@ fn full_results_survive_recover_and_the_merge_after_it() {
         let finished = start_work(one)?;
         bench.heal()?;
         // Killed with the replica saved and not yet merged.
-        bench.wait_until(SOON, "the saved replica", || {
+        bench.eventually(SOON, "the saved replica", || {
             let mut files = std::fs::read_dir(one.data_dir())?.flatten();
-            Ok(files.any(|file| file.path().extension() == Some("replica".as_ref())).then_some(()))
+            Ok(files.any(|file| file.path().extension() == Some("replica".as_ref())))
         })?;
         one.kill_daemon()?;
         one.restart_daemon()?;
@@ -212,9 +208,8 @@ fn full_nodes_stop_and_start_in_any_order() {
         for evening in evenings {
             evening.iter().try_for_each(|nodes| bench.each_of(nodes, Desktop::stop_daemon))?;
             bench.each_of(&[1, 3], Desktop::restart_daemon)?;
-            bench.wait_until(SOON, "two of three to have quorum", || {
-                Ok(bench.desktop(3).status()?.quorum.then_some(()))
-            })?;
+            bench
+                .eventually(SOON, "two of three to have quorum", || Ok(bench.desktop(3).status()?.quorum))?;
             bench.desktop(2).restart_daemon()?;
             bench.assembled(&[1, 2, 3])?;
         }

@@ -1,7 +1,7 @@
 //! The analysis that gaggle is for: the same counts as run directly, also when a desktop is lost with its disk half-way.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Running, Up, on_bench, poll};
+use gaggle_lab::bench::{Bench, Running, Up, eventually, on_bench, poll};
 use gaggle_lab::testing::kube::SOON;
 use gaggle_lab::testing::shared_volume::volume_pod;
 use std::path::{Path, PathBuf};
@@ -191,7 +191,7 @@ fn full_skim_repeats_no_task_when_an_owner_comes_and_goes() {
         let starts: Vec<_> = bench.desktops().iter().map(|node| node.start(follow)).collect::<Result<_>>()?;
         let started = |index: usize| starts[index].stdout().lines().count();
         let skim = submit(bench, &data, &work)?;
-        poll(SKIMMED_WITHIN, "tasks to run on the owner's node", || Ok((started(1) >= 2).then_some(())))?;
+        eventually(SKIMMED_WITHIN, "tasks to run on the owner's node", || Ok(started(1) >= 2))?;
         owned.set_owner_present(true)?;
         poll(SKIMMED_WITHIN, "the others to finish the rest around a frozen task", || {
             let pods = first.list("pods", "")?;

@@ -1,7 +1,7 @@
 //! Streams into pods: exec, attach, cp and port-forward, with kubectl and gaggle, to pods on any desktop.
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Image, on_bench, on_cluster, poll};
+use gaggle_lab::bench::{Bench, Desktop, Image, eventually, on_bench, on_cluster, poll};
 use gaggle_lab::testing::kube::{RECOVERS, SOON, pod_on};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -76,9 +76,9 @@ fn commands_run_in_pods_of_any_desktop() {
         let left = one.start("kubectl exec there -- sh -c 'echo begun; exec sleep 4321'")?;
         left.wait_for("begun", SOON)?;
         drop(left);
-        poll(SOON, "the command to end with its client", || {
+        eventually(SOON, "the command to end with its client", || {
             let running = one.kubectl("exec there -- ps")?.ok()?;
-            Ok((!running.contains("sleep 4321")).then_some(()))
+            Ok(!running.contains("sleep 4321"))
         })?;
         let missing = one.kubectl("exec there -- no-such-command")?;
         ensure!(!missing.success() && missing.to_string().contains("no-such-command"), "{missing}");

@@ -29,8 +29,8 @@ fn write_through_each(bench: &Bench, name: &str) -> Result<()> {
         let made = format!("{name}-{}", desktop.name());
         desktop.kubectl(&format!("create configmap {made} --from-literal=a=b"))?.ok()?;
         for other in bench.desktops() {
-            bench.wait_until(SOON, &format!("{made} on {}", other.name()), || {
-                Ok(other.kubectl(&format!("get configmap {made} -o name"))?.success().then_some(()))
+            bench.eventually(SOON, &format!("{made} on {}", other.name()), || {
+                Ok(other.kubectl(&format!("get configmap {made} -o name"))?.success())
             })?;
         }
     }

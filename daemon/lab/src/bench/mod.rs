@@ -35,7 +35,7 @@ pub use outcome::{Outcome, Running};
 pub use reaper::{live, sweep};
 pub use registry::{LOGIN, Registry};
 pub use status::{ClusterStatus, NodeStatus};
-pub use wait::{poll, poll_timed};
+pub use wait::{eventually, poll, poll_for_text, poll_timed};
 
 pub(crate) use daemon::{PASSPHRASE, write_secret};
 pub(crate) use faults::DISK_MEGABYTES;
@@ -220,6 +220,17 @@ impl Bench {
         done: impl FnMut() -> Result<Option<T>>,
     ) -> Result<T> {
         wait::poll(deadline, what, done).map_err(|error| error.context(self.report()))
+    }
+
+    /// Like [`Bench::wait_until`], for a condition without a value.
+    #[track_caller]
+    pub fn eventually(
+        &self,
+        deadline: Duration,
+        what: &str,
+        holds: impl FnMut() -> Result<bool>,
+    ) -> Result<()> {
+        eventually(deadline, what, holds).map_err(|error| error.context(self.report()))
     }
 
     /// The tail of every daemon's log, for a failure report.

@@ -1,6 +1,6 @@
 //! Polling with a deadline.
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, ensure};
 use std::panic::Location;
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,26 @@ const MAX_PAUSE: Duration = Duration::from_millis(700);
 #[track_caller]
 pub fn poll<T>(deadline: Duration, what: &str, done: impl FnMut() -> Result<Option<T>>) -> Result<T> {
     retry(deadline, what, done, |attempt, waited| (3 * attempt).min(waited / 2).clamp(MIN_PAUSE, MAX_PAUSE))
+}
+
+/// Like [`poll`], for a condition without a value.
+#[track_caller]
+pub fn eventually(deadline: Duration, what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
+    poll(deadline, what, || Ok(holds()?.then_some(())))
+}
+
+/// Calls `read` until its text contains all of `wanted`.
+#[track_caller]
+pub fn poll_for_text(
+    deadline: Duration,
+    wanted: &[&str],
+    mut read: impl FnMut() -> Result<String>,
+) -> Result<()> {
+    poll(deadline, &format!("{wanted:?}"), || {
+        let text = read()?;
+        ensure!(wanted.iter().all(|part| text.contains(part)), "got {text:?}");
+        Ok(Some(()))
+    })
 }
 
 /// Like [`poll`] with the shortest pause throughout, for benchmarks that time the wait.

@@ -127,6 +127,16 @@ impl Desktop {
         })
     }
 
+    /// Waits until this node sees no quorum.
+    #[track_caller]
+    pub fn loses_quorum(&self, deadline: Duration) -> Result<()> {
+        poll(deadline, &format!("{} to lose quorum", self.name()), || {
+            let seen = self.status()?;
+            ensure!(!seen.quorum, "{seen:?}");
+            Ok(Some(()))
+        })
+    }
+
     /// Creates a ConfigMap, which must be committed and not just stored locally.
     pub fn write(&self, name: &str) -> Result<()> {
         let made = self.kubectl(&format!("create configmap {name} --from-literal=a={name}"))?;

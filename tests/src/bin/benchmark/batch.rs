@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use futures::{StreamExt, TryStreamExt};
-use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, poll};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, eventually};
 use gaggle_tests::client::inside;
 use gaggle_tests::engine::Engine;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
@@ -179,11 +179,11 @@ fn queue(bench: &Bench, leader: &Desktop) -> Result<()> {
     for (more, pending) in [(500, 500), (4_500, 5_000)] {
         let name = format!("queue-{pending}");
         job(&name, more, too_large.clone())?;
-        poll(DEADLINE, "the queue and an idle cluster", || {
+        eventually(DEADLINE, "the queue and an idle cluster", || {
             ensure!(leader.fetch(&format!("{JOBS}/{name}"))?["status"]["active"] == more, "pods are missing");
             let before = cpu_seconds(bench)?;
             std::thread::sleep(Duration::from_secs(2));
-            Ok((cpu_seconds(bench)? - before < 0.6).then_some(()))
+            Ok(cpu_seconds(bench)? - before < 0.6)
         })?;
         let (memory, before) = (resident_mib(bench)?, cpu_seconds(bench)?);
         job(&format!("short-{pending}"), 20, container())?;

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use clap::Args;
-use gaggle_lab::bench::{Bench, BenchConfig, ClusterStatus, Desktop, Image, Up, poll};
+use gaggle_lab::bench::{Bench, BenchConfig, ClusterStatus, Desktop, Image, Up, eventually, poll};
 use serde_json::Value;
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -38,9 +38,7 @@ pub(crate) fn main(arguments: Arguments) -> Result<()> {
         let began = Instant::now();
         bench.each(|node| node.start_daemon(&Up::default()))?;
         let first = bench.desktop(1);
-        poll(DEADLINE, "all nodes to be ready", || {
-            Ok((first.status()?.ready().len() == count).then_some(()))
-        })?;
+        eventually(DEADLINE, "all nodes to be ready", || Ok(first.status()?.ready().len() == count))?;
         println!("{count} nodes are ready after {:.1} s", began.elapsed().as_secs_f64());
         bench.assembled(&Vec::from_iter(1..=count))?;
         let measured = (1..=arguments.runs).try_for_each(|number| run(&bench, &arguments, number));

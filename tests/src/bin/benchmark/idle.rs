@@ -43,7 +43,7 @@ fn start(binary: Option<PathBuf>, size: usize) -> Result<Bench> {
     // Reading logs takes less CPU from the daemons than `gaggle status` would.
     for node in bench.desktops() {
         let line = format!("{} is ready", node.name());
-        bench.wait_until(JOINS_WITHIN, &line, || Ok(node.daemon_log().contains(&line).then_some(())))?;
+        bench.eventually(JOINS_WITHIN, &line, || Ok(node.daemon_log().contains(&line)))?;
     }
     println!("{size} nodes: all Ready after {:.1} s", started.elapsed().as_secs_f64());
     Ok(bench)

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use clap::Args;
-use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, Running, Up, poll};
+use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, Running, Up, eventually, poll};
 use gaggle_lab::testing::kube::{SOON, pod_on};
 use gaggle_tests::layers::{add_layer, bytes_to_run};
 use nix::sys::signal::Signal;
@@ -135,8 +135,7 @@ fn large_file(bench: &Bench, megabytes: u32) -> Result<()> {
 /// The one host has the files. Each is read once, so that no cache has it.
 fn relayed_read(bench: &Bench, megabytes: u32) -> Result<()> {
     let [host, relay, reader] = [1, 2, 3].map(|index| bench.desktop(index));
-    let shows =
-        |text: &str| poll(SOON, text, || Ok(reader.gaggle("status")?.stdout.contains(text).then_some(())));
+    let shows = |text: &str| eventually(SOON, text, || Ok(reader.gaggle("status")?.stdout.contains(text)));
     let gaggle = |node: &Desktop, line: &str| {
         format!("gaggle --data-dir '{}' volume {line}", node.data_dir().display())
     };

@@ -2,16 +2,16 @@
 
 use super::{job, shows, sized_deployment, sized_pod};
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Desktop, Up, on_bench, poll};
+use gaggle_lab::bench::{Desktop, Up, eventually, on_bench, poll};
 use gaggle_lab::testing::kube::{RECOVERS, SOON, node_of};
 use serde_json::json;
 use std::time::Duration;
 
 #[track_caller]
 fn frozen(node: &Desktop, wanted: usize) -> Result<()> {
-    poll(SOON, &format!("{wanted} frozen containers"), || {
+    eventually(SOON, &format!("{wanted} frozen containers"), || {
         let paused = node.docker("ps --quiet --filter status=paused")?.ok()?;
-        Ok((paused.lines().count() == wanted).then_some(()))
+        Ok(paused.lines().count() == wanted)
     })
 }
 
@@ -94,8 +94,8 @@ fn an_owner_freezes_batch_pods_and_moves_served_ones() {
         frozen(owned, 1)?;
         let earlier = r#"{"status": {"conditions": [{"type": "Sharing", "lastTransitionTime": "2020-01-01T00:00:00Z"}]}}"#;
         other.kubectl(&format!("patch node d2 --subresource status -p '{earlier}'"))?.ok()?;
-        poll(RECOVERS, "the task to move without using a retry", || {
-            Ok((node_of(&other.replicas("task", 1, SOON)?[0]) == "d1").then_some(()))
+        eventually(RECOVERS, "the task to move without using a retry", || {
+            Ok(node_of(&other.replicas("task", 1, SOON)?[0]) == "d1")
         })?;
         ensure!(other.get("job", "task")?["status"]["failed"].is_null());
         Ok(())

@@ -2,7 +2,7 @@
 
 use super::{hold, job, shows, sized_pod};
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Desktop, Image, Up, on_bench, poll};
+use gaggle_lab::bench::{Desktop, Image, Up, eventually, on_bench};
 use gaggle_lab::testing::kube::{SOON, pod_on};
 use serde_json::{Value, json};
 
@@ -59,16 +59,10 @@ fn a_node_whose_docker_disk_is_full_gives_its_work_to_others() {
         shows(roomy, "get job full", &["6/6"])?;
         evicted(roomy, "layer", "exceeded its local ephemeral storage limit \"10Mi\"")?;
         evicted(roomy, "scratch", "Usage of EmptyDir volume \"scratch\" exceeds the limit \"10Mi\"")?;
-        poll(SOON, "the fetched image to be collected", || {
-            Ok((!images()?.contains("busybox")).then_some(()))
-        })?;
+        eventually(SOON, "the fetched image to be collected", || Ok(!images()?.contains("busybox")))?;
         ensure!(images()?.contains("owners"), "the owner's image was removed");
-        poll(SOON, "the evicted pod's layer to be removed", || {
-            Ok(roomy
-                .docker("ps --all --quiet --filter label=gaggle.dev/pod-name=layer")?
-                .ok()?
-                .is_empty()
-                .then_some(()))
+        eventually(SOON, "the evicted pod's layer to be removed", || {
+            Ok(roomy.docker("ps --all --quiet --filter label=gaggle.dev/pod-name=layer")?.ok()?.is_empty())
         })
     });
 }

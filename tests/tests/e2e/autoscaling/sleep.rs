@@ -3,7 +3,7 @@
 
 use super::{shows, sized_deployment};
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, Running, Up, on_bench, poll};
+use gaggle_lab::bench::{Bench, Running, Up, eventually, on_bench, poll};
 use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +48,7 @@ impl<'a> Room<'a> {
     }
 
     fn until(&mut self, what: &str, done: impl Fn(&Self) -> Result<bool>) -> Result<()> {
-        poll(RECOVERS, what, || {
+        eventually(RECOVERS, what, || {
             std::thread::sleep(Duration::from_millis(300));
             for (index, address) in &self.addresses {
                 let (node, heard) = (self.bench.desktop(*index), self.packets.stdout());
@@ -64,7 +64,7 @@ impl<'a> Room<'a> {
                     node.resume()?;
                 }
             }
-            Ok(done(self)?.then_some(()))
+            Ok(done(self)?)
         })
     }
 

@@ -3,7 +3,7 @@
 use super::{hold, job, shows, sized_deployment, sized_pod};
 use crate::scenario::{self, Scenario, scenarios};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll_for_text};
 use gaggle_lab::testing::kube::SOON;
 use serde_json::{Value, json};
 
@@ -186,9 +186,5 @@ fn an_oom_kill_gets_more_memory(bench: &Bench) -> Result<()> {
     let resized = "get pods -l app=hungry -o jsonpath='{range .items[0].status.containerStatuses[0]}{.ready} {.resources}{end}'";
     shows(node, resized, &["true", r#""limits":{"memory":"1"#])?;
     shows(node, "get pods -l app=bare -o jsonpath='{.items[*].status.qosClass}'", &["Burstable Burstable"])?;
-    poll(SOON, "the table", || {
-        let table = node.gaggle("get vpa bare")?.ok()?;
-        ensure!(table.contains(" 50m "), "{table}");
-        Ok(Some(()))
-    })
+    poll_for_text(SOON, &[" 50m "], || node.gaggle("get vpa bare")?.ok())
 }

@@ -4,7 +4,7 @@ mod engine;
 mod security;
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, poll};
+use gaggle_lab::bench::{Bench, Desktop, poll, poll_for_text};
 use gaggle_lab::testing::kube::SOON;
 use serde_json::Value;
 
@@ -26,11 +26,7 @@ fn all(results: impl IntoIterator<Item = Result<()>>) -> Result<()> {
 /// Waits until an object's status has these words.
 #[track_caller]
 fn status_says(node: &Desktop, kind: &str, name: &str, words: &str) -> Result<()> {
-    poll(SOON, &format!("{name} to say {words}"), || {
-        let status = node.get(kind, name)?["status"].to_string();
-        ensure!(status.contains(words), "{status}");
-        Ok(Some(()))
-    })
+    poll_for_text(SOON, &[words], || Ok(node.get(kind, name)?["status"].to_string()))
 }
 
 fn succeeds(node: &Desktop, name: &str) -> Result<()> {

@@ -2,7 +2,7 @@
 
 use super::status_says;
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Desktop, poll};
+use gaggle_lab::bench::{Desktop, eventually, poll_for_text};
 use gaggle_lab::testing::kube::{SOON, deployment, pod};
 
 const CONFINED: &str = include_str!("../../../pods/restricted.yaml");
@@ -18,9 +18,8 @@ pub(super) fn an_editor_gets_only_confined_pods(node: &Desktop) -> Result<()> {
     ensure!(!direct.success() && direct.stderr.contains("violates PodSecurity"), "{direct}");
     let indirect = ann("create -f -", &deployment("plain", 1))?;
     ensure!(indirect.success() && indirect.stderr.contains("would violate PodSecurity"), "{indirect}");
-    poll(SOON, "the ReplicaSet's refusal", || {
-        let events = node.kubectl("get events --field-selector reason=FailedCreate")?.ok()?;
-        Ok(events.contains("violates PodSecurity").then_some(()))
+    poll_for_text(SOON, &["violates PodSecurity"], || {
+        node.kubectl("get events --field-selector reason=FailedCreate")?.ok()
     })?;
     let as_root =
         CONFINED.replace("name: confined", "name: as-root").replace("runAsUser: 1000", "runAsUser: 0");
@@ -33,7 +32,7 @@ pub(super) fn an_editor_gets_only_confined_pods(node: &Desktop) -> Result<()> {
     let sources =
         node.exec("docker inspect --format '{{json .Mounts}}' $(docker ps -aqf name=gaggle_main_)")?.ok()?;
     ensure!(sources.contains("/sub-paths/"), "not pinned: {sources}");
-    poll(SOON, "the pins to be detached", || {
-        Ok((!node.exec("cat /proc/mounts")?.ok()?.contains("/sub-paths/")).then_some(()))
+    eventually(SOON, "the pins to be detached", || {
+        Ok(!node.exec("cat /proc/mounts")?.ok()?.contains("/sub-paths/"))
     })
 }

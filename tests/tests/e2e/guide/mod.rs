@@ -62,8 +62,8 @@ fn run_blocks(bench: &Bench, page: &str) -> Result<String> {
                 wait_for_line(bench, node, &format!("pc{number} is ready"))?;
                 // A node is ready a moment before the others count it.
                 let counted = format!("{number} of {number} node");
-                bench.wait_until(SOON, &counted, || {
-                    Ok(bench.desktop(1).gaggle("status")?.ok()?.contains(&counted).then_some(()))
+                bench.eventually(SOON, &counted, || {
+                    Ok(bench.desktop(1).gaggle("status")?.ok()?.contains(&counted))
                 })?;
             } else {
                 output += &run_block(node, block)?;
@@ -82,7 +82,7 @@ fn section<'a>(page: &'a str, heading: &str) -> Result<&'a str> {
 
 #[track_caller]
 pub(crate) fn wait_for_line(bench: &Bench, node: &Desktop, text: &str) -> Result<()> {
-    bench.wait_until(SOON, text, || Ok(node.daemon_log().contains(text).then_some(())))
+    bench.eventually(SOON, text, || Ok(node.daemon_log().contains(text)))
 }
 
 #[test]

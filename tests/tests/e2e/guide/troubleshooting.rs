@@ -30,9 +30,7 @@ pub(super) fn messages_and_remedies_are_real(bench: &Bench) -> Result<()> {
         let mistake = mistakes.next().with_context(|| format!("nothing provokes {text}"))?;
         if mistakes.len() == 0 {
             bench.desktop(2).crash()?;
-            bench.wait_until(SOON, "no quorum", || {
-                Ok((!node.kubectl("get --raw /readyz")?.success()).then_some(()))
-            })?;
+            bench.eventually(SOON, "no quorum", || Ok(!node.kubectl("get --raw /readyz")?.success()))?;
         }
         check_shown(text, &run_block(node, &format!("set +e; unset KUBECONFIG; {mistake}"))?)?;
     }

@@ -3,7 +3,7 @@
 use super::{BUILD, install_new_docker, switch_engine};
 use crate::commands::script;
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, on_cluster, poll};
+use gaggle_lab::bench::{Bench, Desktop, Up, eventually, on_bench, on_cluster};
 use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::layers::{add_layer, bytes_to_run, enter};
 
@@ -131,7 +131,7 @@ fn full_a_failed_partial_copy_is_repeated_whole() {
         std::thread::scope(|scope| {
             let copied = scope.spawn(|| copies_whole(node, "second"));
             let fetches = || node.daemon_log().matches("fetching an image from another node").count();
-            poll(SOON, "the second transfer", || Ok((fetches() > 1).then_some(())))?;
+            eventually(SOON, "the second transfer", || Ok(fetches() > 1))?;
             node.docker(&format!("image rm {TAG}"))?.ok()?;
             holder.exec("tc qdisc del dev eth0 root")?.ok()?;
             copied.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))

@@ -7,7 +7,7 @@ mod login;
 use crate::images::publish;
 use crate::skim::{finish, root};
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Desktop, on_bench, poll};
+use gaggle_lab::bench::{Desktop, eventually, on_bench, poll, poll_for_text};
 use gaggle_lab::testing::kube::{SOON, pod_on};
 use gaggle_tests::layers::enter;
 use nix::sys::signal::Signal;
@@ -142,12 +142,8 @@ fn full_a_full_containerd_disk_is_reported_and_its_fetched_images_are_removed() 
         node.exec(&format!("head -c 100M /dev/zero > '{}'", filler.display()))?.refused()?;
         // containerd needs some space to remove an image.
         node.exec(&format!("truncate -s -1M '{}'", filler.display()))?.ok()?;
-        poll(SOON, "disk pressure", || {
-            let described = node.kubectl("describe node d2")?.ok()?;
-            ensure!(described.contains("short of disk: containerd root"), "{described}");
-            Ok(Some(()))
-        })?;
-        poll(SOON, "the fetched image to be removed", || Ok((!has_busybox()?).then_some(())))
+        poll_for_text(SOON, &["short of disk: containerd root"], || node.kubectl("describe node d2")?.ok())?;
+        eventually(SOON, "the fetched image to be removed", || Ok(!has_busybox()?))
     });
     Ok(())
 }

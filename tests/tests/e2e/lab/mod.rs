@@ -183,7 +183,7 @@ fn a_lab_survives_a_lost_disk_and_leaves_nothing() {
 fn full_a_crash_of_the_labs_own_processes_leaves_nothing() {
     in_shell(|shell| {
         let starting = shell.start("gaggle lab up --nodes 2")?;
-        poll(SOON, "the engines", || Ok(starting.stderr().contains("starting the daemons").then_some(())))?;
+        eventually(SOON, "the engines", || Ok(starting.stderr().contains("starting the daemons")))?;
         let name = shell.name()?;
         drop(starting);
         poll(SOON, "the removal", || shell.nothing_is_left(&name).map(Some))?;
@@ -214,7 +214,7 @@ fn full_an_interrupted_run_heals_and_reports() {
     in_shell(|shell| {
         shell.ok("gaggle lab up --nodes 3")?;
         let run = shell.start("echo $$; exec gaggle lab chaos --only suspend --report out -- true")?;
-        poll(SOON, "a fault", || Ok(run.stderr().contains("fault 1 of").then_some(())))?;
+        eventually(SOON, "a fault", || Ok(run.stderr().contains("fault 1 of")))?;
         shell.refuses("gaggle lab down", 1, "another `gaggle lab` command")?;
         shell.ok(&format!("kill -INT {}", run.stdout().trim()))?;
         ensure!(run.wait(SOON)?.context("no end")?.refused()?.contains("interrupted: "));

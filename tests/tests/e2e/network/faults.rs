@@ -2,7 +2,7 @@
 
 use super::{CURL, pod_shows};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, on_bench, poll};
+use gaggle_lab::bench::{Bench, Desktop, eventually, on_bench, poll};
 use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use gaggle_tests::network::{client, server, service};
 use serde_json::{Value, json};
@@ -82,15 +82,15 @@ for count in range(3000):
             bench.assembled(&[1, 2, 3])?;
         }
         let before = poll(SOON, "the talker's log", || last().map(Some))?;
-        poll(SOON, "the connection to go on", || Ok((last()? > before + 5).then_some(())))?;
+        eventually(SOON, "the connection to go on", || Ok(last()? > before + 5))?;
         ensure!(one.get("pod", "talker")?["status"]["containerStatuses"][0]["restartCount"] == 0);
 
         one.deploy(&[patient(server("web-c", "web", "d1"))])?;
         // The second loss takes the quorum.
         for lost in [3, 2] {
             bench.desktop(lost).power_cut()?;
-            poll(RECOVERS, "the node to be declared dead", || {
-                Ok((!one.status()?.ready().contains(&format!("d{lost}"))).then_some(()))
+            eventually(RECOVERS, "the node to be declared dead", || {
+                Ok(!one.status()?.ready().contains(&format!("d{lost}")))
             })?;
             without_failures(one, || {
                 std::thread::sleep(std::time::Duration::from_secs(3));

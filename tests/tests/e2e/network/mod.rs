@@ -12,7 +12,7 @@ mod vpn;
 
 use crate::scenario::{Scenario, scenarios};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Running, on_cluster, poll};
+use gaggle_lab::bench::{Bench, Running, on_cluster, poll_for_text};
 use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::network::{client, server, service};
 use serde_json::json;
@@ -25,12 +25,8 @@ const CURL: &str = "curl -sS --noproxy '*' -m 3";
 
 /// Waits until the output has all these texts.
 #[track_caller]
-fn shows(wanted: &[&str], mut run: impl FnMut() -> Result<String>) -> Result<()> {
-    poll(APPLIES, &format!("{wanted:?}"), || {
-        let output = run()?;
-        ensure!(wanted.iter().all(|text| output.contains(text)), "got {output:?}");
-        Ok(Some(()))
-    })
+fn shows(wanted: &[&str], run: impl FnMut() -> Result<String>) -> Result<()> {
+    poll_for_text(APPLIES, wanted, run)
 }
 
 /// Waits until a script in the pod prints all these texts.

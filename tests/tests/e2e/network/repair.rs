@@ -2,7 +2,7 @@
 
 use super::{CURL, lan_shows, pod_shows, shows};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, on_cluster, poll};
+use gaggle_lab::bench::{Bench, eventually, on_cluster, poll, poll_for_text};
 use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::network::{client, server, service};
 use serde_json::json;
@@ -118,7 +118,7 @@ fn a_desktop_without_forwarding_routes_only_for_pods(bench: &Bench) -> Result<()
     ensure!(two.exec("sysctl -n net.ipv4.ip_forward")?.ok()?.trim() == "0");
 
     two.exec("sysctl -qw net.ipv4.ip_forward=1")?.ok()?;
-    poll(SOON, "the owner's own forwarding to work", || Ok(is_router()?.then_some(())))?;
+    eventually(SOON, "the owner's own forwarding to work", || Ok(is_router()?))?;
     two.exec("sysctl -qw net.ipv4.ip_forward=0")?.ok()?;
     pods_talk(bench)
 }
@@ -132,11 +132,5 @@ fn a_foreign_filter_is_reported(bench: &Bench) -> Result<()> {
                   add rule ip other early iifname gg-tun drop";
     two.exec(&format!("nft '{filter}'"))?.ok()?;
     shows(&["a test pod gets no answer from node d2."], doctor)?;
-    poll(SOON, "status to name d2", || {
-        Ok(one
-            .gaggle("status")?
-            .ok()?
-            .contains("pod traffic to d2 gets no answer: a packet filter")
-            .then_some(()))
-    })
+    poll_for_text(SOON, &["pod traffic to d2 gets no answer: a packet filter"], || one.gaggle("status")?.ok())
 }

@@ -3,7 +3,7 @@
 use super::{CURL, events, lan_shows, pod_shows, shows};
 use crate::power::is_interrupted;
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, poll};
+use gaggle_lab::bench::{Bench, eventually};
 use gaggle_lab::testing::kube::{SOON, pod_on};
 
 const DEVICE: &str = "ip tuntap add vpn0 mode tun && ip link set vpn0 up";
@@ -16,9 +16,7 @@ fn pods_talk(bench: &Bench) -> Result<()> {
 
 /// Node problems are refreshed with the next check of the desktop.
 fn status_says(bench: &Bench, words: &str, is_wanted: bool) -> Result<()> {
-    poll(SOON, words, || {
-        Ok((bench.desktop(3).gaggle("status")?.ok()?.contains(words) == is_wanted).then_some(()))
-    })
+    eventually(SOON, words, || Ok(bench.desktop(3).gaggle("status")?.ok()?.contains(words) == is_wanted))
 }
 
 pub(super) fn a_vpn_with_its_own_table_cuts_off_no_pod(bench: &Bench) -> Result<()> {
@@ -67,8 +65,8 @@ pub(super) fn a_vpn_route_moves_only_its_own_node(bench: &Bench) -> Result<()> {
         "trap 'exit 0' TERM; sleep 999 & wait",
     ))?])?;
     three.exec(&format!("{DEVICE} && ip route add 10.0.0.0/8 dev vpn0"))?.ok()?;
-    poll(SOON, "web-b to move", || {
-        Ok(one.field("pod", "web-b", "/status/podIP")?.starts_with("198.1").then_some(()))
+    eventually(SOON, "web-b to move", || {
+        Ok(one.field("pod", "web-b", "/status/podIP")?.starts_with("198.1"))
     })?;
     shows(&["PodSubnetMoved", "the desktop has a route to 10.0.0.0/8"], || events(bench, "web-b"))?;
     is_interrupted(&one.pod_in("work", &["Failed", "Succeeded"])?)?;
@@ -92,8 +90,8 @@ fn a_restricted_service_takes_no_address_of_the_vpn(bench: &Bench) -> Result<()>
     let address = three.field("service", "web", "/spec/clusterIP")?;
     let ask = format!("{CURL} -m 1 -Z -H 'Connection: close' '{address}/[1-30]'");
     let is_redirected = |wanted: bool| {
-        poll(SOON, "the desktop's connections", || {
-            Ok((three.exec(&ask)?.stdout.contains("web-") == wanted).then_some(()))
+        eventually(SOON, "the desktop's connections", || {
+            Ok(three.exec(&ask)?.stdout.contains("web-") == wanted)
         })
     };
     is_redirected(true)?;

@@ -56,7 +56,7 @@ fn open_fixtures(bench: &Bench, release: &str) -> Result<()> {
     // The fixtures lack the holder's container. Without Docker, d2 cannot see that, and the pod stays Running.
     two.kill_engine()?;
     bench.each(Desktop::restart_daemon)?;
-    bench.wait_until(SOON, "quorum", || Ok(one.status()?.quorum.then_some(())))?;
+    bench.eventually(SOON, "quorum", || Ok(one.status()?.quorum))?;
     the_lock_holds_until_its_pod_is_deleted(bench)?;
     two.start_engine()?;
     bench.assembled(&[1, 2])?;

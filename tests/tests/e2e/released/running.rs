@@ -113,7 +113,7 @@ fn full_secrets_that_ended_before_or_during_an_upgrade_are_erased() -> Result<()
         let one = bench.desktop(1);
         one.kubectl("create secret generic edited --from-literal=word=ENDED-MARK-")?.ok()?;
         one.kubectl("create secret generic deleted --from-literal=word=ENDED-MARK-")?.ok()?;
-        secrets::await_in(bench, one, "ENDED-MARK-", &["intent.redb", "raft/"])?;
+        secrets::await_in(one, "ENDED-MARK-", &["intent.redb", "raft/"])?;
         one.kubectl("delete secret deleted")?.ok()?;
         let edit = |node: &Desktop, value: &str| {
             node.kubectl(&format!(r#"patch secret edited -p '{{"stringData":{{"word":"{value}"}}}}'"#))?.ok()

@@ -2,7 +2,7 @@
 
 use super::{at_home, contains, eventually_says, pieces};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, on_cluster, poll};
+use gaggle_lab::bench::{Bench, Desktop, Up, eventually, on_bench, on_cluster, poll};
 use gaggle_lab::testing::kube::SOON;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -73,10 +73,9 @@ fn files_and_logs_survive_corruption_and_a_lost_disk() {
         let intact = fs::read(&copy)?;
         fs::write(&copy, vec![0; 100_000])?;
         age_copies(unread)?;
-        bench.wait_until(SOON, "the scrub to replace a corrupt copy", || {
+        bench.eventually(SOON, "the scrub to replace a corrupt copy", || {
             let copies = bench.desktops().iter().flat_map(pieces).flatten();
-            Ok((copies.filter(|copy| fs::read(copy).is_ok_and(|bytes| bytes == intact)).count() == 2)
-                .then_some(()))
+            Ok(copies.filter(|copy| fs::read(copy).is_ok_and(|bytes| bytes == intact)).count() == 2)
         })?;
         first.gaggle("volume rm data:rots")?.ok()?;
 
@@ -123,9 +122,7 @@ fn files_and_logs_survive_corruption_and_a_lost_disk() {
         ensure!(first.kubectl("logs talker --tail 1")?.ok()? == "last");
 
         // The result and the log are repaired, and the removed file is collected.
-        poll(SOON, "the repair", || {
-            Ok((!first.gaggle("status")?.ok()?.contains("second copy")).then_some(()))
-        })?;
+        eventually(SOON, "the repair", || Ok(!first.gaggle("status")?.ok()?.contains("second copy")))?;
         // The number of pieces varies, because a periodic commit during the write ends one early.
         bench.wait_until(SOON, "one copy of each on both nodes, and nothing else", || {
             let own = piece_sizes(first)?;
@@ -148,7 +145,7 @@ fn full_files_survive_a_split_cluster_and_a_night() {
         let mount = apart.mount_volume("idle", "data")?;
 
         bench.cut(&[&[1, 2], &[3]])?;
-        poll(SOON, "d3 to lose quorum", || Ok((!apart.status()?.quorum).then_some(())))?;
+        apart.loses_quorum(SOON)?;
         let waiting = format!("timeout --foreground -s KILL 1 mkdir '{}/waits'; echo $?", mount.display());
         ensure!(apart.exec(&waiting)?.ok()? == "137\n", "without quorum a write waits, and can be killed");
         poll(SOON, "d3 to recover", || apart.gaggle("recover --yes")?.ok().map(Some))?;
@@ -174,7 +171,7 @@ fn full_files_survive_a_split_cluster_and_a_night() {
         files.push(("late".to_owned(), put(apart, "late")?));
         apart.stop_daemon()?;
         bench.each_of(&[1, 2], Desktop::restart_daemon)?;
-        poll(SOON, "two nodes to resume", || Ok(first.status()?.quorum.then_some(())))?;
+        eventually(SOON, "two nodes to resume", || Ok(first.status()?.quorum))?;
         files.push(("early".to_owned(), put(first, "early")?));
         apart.restart_daemon()?;
         eventually_says(first, "volume ls data", "late")?;
@@ -235,7 +232,7 @@ fn full_deleted_volumes_and_logs_are_collected() {
         await_copies(bench, 2)?;
         at_home(node, "gaggle delete pod writer; gaggle volume rm -r data")?.ok()?;
         await_copies(bench, 0)?;
-        poll(SOON, "the idle mount process to exit", || Ok(node.mount_process().is_none().then_some(())))
+        eventually(SOON, "the idle mount process to exit", || Ok(node.mount_process().is_none()))
     });
 }
 

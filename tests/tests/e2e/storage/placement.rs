@@ -2,7 +2,7 @@
 
 use super::{at_home, contains, eventually_says, has_direct_reads};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, on_cluster, poll};
+use gaggle_lab::bench::{Bench, Desktop, Up, eventually, on_bench, on_cluster, poll};
 use gaggle_lab::testing::kube::SOON;
 use gaggle_lab::testing::shared_volume::volume_pod;
 use std::collections::BTreeSet;
@@ -286,6 +286,6 @@ fn full_third_copies_wait_for_the_upload_of_a_large_file() {
         let copies = |path: &str| anyhow::Ok(Vec::from_iter(holders(bench, path)?.iter().map(BTreeSet::len)));
         ensure!(copies("data:first")? == [2]);
         bench.shape_links(10_000)?;
-        poll(SOON, "the third copies", || Ok((copies("data")? == [3, 3]).then_some(())))
+        eventually(SOON, "the third copies", || Ok(copies("data")? == [3, 3]))
     });
 }

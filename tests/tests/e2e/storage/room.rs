@@ -140,7 +140,7 @@ fn full_the_limit_of_files_is_announced_and_spares_smaller_namespaces() {
         node.stop_daemon()?;
         node.start_daemon(&Up::default().arg("--memory=8Gi"))?;
         // An unoptimised build takes a minute or two to load and replay the records of 250,000 files.
-        bench.wait_until(Duration::from_mins(4), "quorum", || Ok(node.status()?.quorum.then_some(())))?;
+        bench.eventually(Duration::from_mins(4), "quorum", || Ok(node.status()?.quorum))?;
         bench.assembled(&[1])?;
         script(node, "files", MORE_MEMORY).map(drop)
     });

@@ -3,7 +3,7 @@
 use super::guest::{Guest, SLOW, build_image_and_package};
 use crate::power::{is_interrupted, job_of};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Up, on_bench, poll};
+use gaggle_lab::bench::{Bench, Desktop, Up, eventually, on_bench, poll, poll_for_text};
 use gaggle_lab::testing::kube::{is_ready, pod_on};
 use gaggle_lab::testing::shared_volume::volume_pod;
 use gaggle_tests::network::{client, service};
@@ -23,11 +23,7 @@ struct Lab<'a> {
 impl Lab<'_> {
     #[track_caller]
     fn shows(&self, kubectl: &str, wanted: &str) -> Result<()> {
-        poll(SLOW, wanted, || {
-            let shown = self.other.kubectl(kubectl)?.ok()?;
-            ensure!(shown.contains(wanted), "{shown}");
-            Ok(Some(()))
-        })
+        poll_for_text(SLOW, &[wanted], || self.other.kubectl(kubectl)?.ok())
     }
 
     #[track_caller]
@@ -166,7 +162,7 @@ impl Lab<'_> {
         self.holds("sleep block-weak sleep delay")?;
 
         self.vm.run("systemctl suspend")?;
-        poll(SLOW, "the suspend", || Ok(self.vm.monitor("")?.contains("suspended").then_some(())))?;
+        eventually(SLOW, "the suspend", || Ok(self.vm.monitor("")?.contains("suspended")))?;
         ensure!(!self.vm.console().contains("refusing to freeze"));
         self.has_members(&["d1"])?;
         self.vm.monitor("system_wakeup")?;
@@ -192,9 +188,9 @@ impl Lab<'_> {
             self.vm.run(enable)?;
             let complaint = self.vm.exec("sudo gaggle doctor")?.stdout;
             ensure!(complaint.contains("FAIL  firewall"), "{complaint}");
-            poll(SLOW, "the status to say so too", || {
+            eventually(SLOW, "the status to say so too", || {
                 let status = self.vm.run("sleep 5; sudo gaggle status")?;
-                Ok(status.contains(&format!("sudo {name} ")).then_some(()))
+                Ok(status.contains(&format!("sudo {name} ")))
             })?;
             let printed =
                 complaint.lines().filter(|line| line.trim_start().starts_with(&format!("sudo {name} ")));

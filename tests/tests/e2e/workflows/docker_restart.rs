@@ -2,7 +2,7 @@
 
 use super::PATIENCE;
 use anyhow::ensure;
-use gaggle_lab::bench::{Desktop, on_cluster, poll};
+use gaggle_lab::bench::{Desktop, eventually, on_cluster, poll};
 use gaggle_lab::testing::kube::pod;
 use serde_json::{Value, json};
 
@@ -42,8 +42,8 @@ fn a_step_runs_again_if_docker_may_have_lost_its_result() {
         {
             let runs = || Ok(std::fs::read_to_string(gates.join(format!("{name}.runs")))?.lines().count());
             node.kubectl_with("create -f -", &workflow(name, node).to_string())?.ok()?;
-            poll(PATIENCE, "the step to start", || {
-                Ok((node.list("pods", "--field-selector status.phase=Running")?.len() == 2).then_some(()))
+            eventually(PATIENCE, "the step to start", || {
+                Ok(node.list("pods", "--field-selector status.phase=Running")?.len() == 2)
             })?;
             if stops_daemon {
                 node.kill_daemon()?;

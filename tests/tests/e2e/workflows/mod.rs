@@ -195,9 +195,7 @@ fn only_the_lost_step_runs_again(bench: &Bench, dir: &Path) -> Result<()> {
 
 #[track_caller]
 fn logged(bench: &Bench, client: &Desktop, text: &str) -> Result<()> {
-    bench.wait_until(PATIENCE, text, || {
-        Ok(client.gaggle("workflow logs failover")?.stdout.contains(text).then_some(()))
-    })
+    bench.eventually(PATIENCE, text, || Ok(client.gaggle("workflow logs failover")?.stdout.contains(text)))
 }
 
 fn ends_without_repeating_the_first_step(bench: &Bench, client: &Desktop, victim: &Desktop) -> Result<()> {

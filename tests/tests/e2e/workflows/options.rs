@@ -29,9 +29,9 @@ pub(super) const END: &[Line] = &[
 /// After [`END`]. These images have no tag, and the workflows make no other such image.
 pub(super) fn images_of_retries_are_removed(bench: &Bench) -> Result<()> {
     bench.desktops().iter().try_for_each(|node| {
-        bench.wait_until(super::PATIENCE, "no image of a retry is left", || {
+        bench.eventually(super::PATIENCE, "no image of a retry is left", || {
             let images = node.docker("images --all --quiet --filter dangling=true")?.ok()?;
-            Ok(images.trim().is_empty().then_some(()))
+            Ok(images.trim().is_empty())
         })
     })
 }

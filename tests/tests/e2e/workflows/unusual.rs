@@ -37,7 +37,7 @@ fn a_disrupted_pod_keeps_its_log(bench: &Bench, node: &Desktop) -> Result<()> {
     let has_log = || Ok((node.kubectl(&format!("logs {first}"))?.ok()?.trim() == first).then_some(()));
     bench.wait_until(SOON, "the log", has_log)?;
     node.docker(&format!("stop $(docker ps -q --filter label=gaggle.dev/pod-name={first} --filter label=gaggle.dev/container=main)"))?.ok()?;
-    bench.wait_until(SOON, "a replacement", || Ok((only_pod()? != first).then_some(())))?;
+    bench.eventually(SOON, "a replacement", || Ok(only_pod()? != first))?;
     ensure!(node.list("pods", "-l job-name=task")?.len() == 1, "the Job shows two pods");
     ensure!(node.list("pods", "-l gaggle.dev/disrupted-job=task")?.len() == 1, "the disrupted pod is gone");
     bench.wait_until(SOON, "the disrupted pod's log", has_log)

@@ -39,8 +39,8 @@ fn in_a_room(guests: usize, test: impl FnOnce(&Bench) -> Result<()>) {
         let (host, laptops) = (bench.desktop(1), Vec::from_iter(2..=1 + guests));
         switch_on_behind_nat(bench)?;
         bench.each_of(&laptops, |laptop| laptop.start_daemon(&through(host).arg("--guest")))?;
-        bench.wait_until(SOON, "a guest to say what it waits for", || {
-            Ok(bench.desktop(2).gaggle("status")?.stdout.contains("waits for a host").then_some(()))
+        bench.eventually(SOON, "a guest to say what it waits for", || {
+            Ok(bench.desktop(2).gaggle("status")?.stdout.contains("waits for a host"))
         })?;
         host.start_daemon(&Up::default())?;
         let fields = json!({"roster": 1, "voters": ["d1"], "essential_relays": ["d1"]});
@@ -143,8 +143,8 @@ fn guests_behind_nat_work_together_and_vanish_at_once() {
                 &["ok    d4       it is connected"],
             )],
         )?;
-        bench.wait_until(SOON, "the host to copy the image", || {
-            Ok(host.docker("inspect gaggle.internal/ns/default/laptop:1")?.success().then_some(()))
+        bench.eventually(SOON, "the host to copy the image", || {
+            Ok(host.docker("inspect gaggle.internal/ns/default/laptop:1")?.success())
         })?;
         map_without_the_guests(bench, &dir, &[2, 3, 4], &["d2", "d3", "d4"].map(String::from))?;
         play(host, &dir, &[AFTER_THE_GUESTS, INVITING].concat())?;
@@ -153,8 +153,8 @@ fn guests_behind_nat_work_together_and_vanish_at_once() {
         shows(bench, laptop, 2, &json!({"roster": 1}))?;
         host.stop_daemon()?;
         ensure!(host.daemon_log().contains("this was the last node"), "the host waited for a guest");
-        bench.wait_until(SOON, "the guest to wait", || {
-            Ok(laptop.gaggle("status")?.stdout.contains("waits for the hosts: d1").then_some(()))
+        bench.eventually(SOON, "the guest to wait", || {
+            Ok(laptop.gaggle("status")?.stdout.contains("waits for the hosts: d1"))
         })?;
         host.start_daemon(&Up::bare().arg("--guest"))?;
         host.daemon().wait_end(SOON)?;

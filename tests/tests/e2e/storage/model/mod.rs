@@ -7,7 +7,7 @@ mod local;
 use super::pieces;
 use anyhow::{Context, Result, ensure};
 use common::Pod;
-use gaggle_lab::bench::{Bench, Up, on_bench, poll};
+use gaggle_lab::bench::{Bench, Up, eventually, on_bench};
 use gaggle_lab::seed::Seed;
 use gaggle_lab::testing::kube::SOON;
 use local::{PIECE, Twins, compare};
@@ -141,7 +141,7 @@ fn run(bench: &Bench, seed: u64, rounds: usize, durability: &str) -> Result<()> 
     }
     ensure!(succeeded > 3 * rounds * STEPS / 2, "only {succeeded} operations did something");
     mounts.iter().try_for_each(|mount| std::fs::File::open(mount)?.sync_all())?;
-    poll(SOON, "garbage to be collected", || Ok((!early.is_subset(&run.stored())).then_some(())))?;
+    eventually(SOON, "garbage to be collected", || Ok(!early.is_subset(&run.stored())))?;
 
     bench.assembled(&[1, 2, 3])?;
     let order = random.shuffled(vec![0, 1, 2]);
