@@ -90,14 +90,12 @@ fn full_desktops_join_one_by_one_and_leave_one_by_one() {
 fn full_leaving_waits_for_pods_that_end_slowly_and_leaves_no_container() {
     on_cluster(3, |bench| {
         let two = bench.desktop(2);
-        two.apply(&pod_on("done", Some("d2"), "busybox", "echo done"))?;
-        two.pod_in("done", &["Succeeded"])?;
+        two.run_pod(&pod_on("done", Some("d2"), "busybox", "echo done"), "Succeeded")?;
         // Its shell does not hear SIGTERM, so that it takes all of its grace period.
         let mut stubborn: serde_json::Value =
             serde_json::from_str(&pod_on("stubborn", Some("d2"), "busybox", "trap '' TERM; sleep 100000"))?;
         stubborn["spec"]["terminationGracePeriodSeconds"] = serde_json::json!(25);
-        two.apply(&stubborn.to_string())?;
-        two.pod_in("stubborn", &["Running"])?;
+        two.run_pod(&stubborn.to_string(), "Running")?;
 
         two.down()?;
         let left = two.docker("ps -a --format '{{.Names}}'")?.ok()?;

@@ -85,8 +85,7 @@ fn pods_meet_on_a_host_path_volume(bench: &Bench) -> Result<()> {
     one.apply(&volume.to_string())?;
     one.apply(&claim.to_string())?;
     let by_claim = json!({"persistentVolumeClaim": {"claimName": "disk"}});
-    one.apply(&pod_with("viewer", Some("d2"), by_claim, "sleep 1000")?)?;
-    one.pod_in("viewer", &["Running"])?;
+    one.run_pod(&pod_with("viewer", Some("d2"), by_claim, "sleep 1000")?, "Running")?;
     one.apply(&pod_with("writer", None, json!({"hostPath": source}), "echo result > /data/out")?)?;
     ensure!(node_of(&one.pod_in("writer", &["Succeeded"])?) == "d2", "the writer ran on another node");
     until_output(one, "exec viewer -- cat /data/out", "result")?;
@@ -95,8 +94,7 @@ fn pods_meet_on_a_host_path_volume(bench: &Bench) -> Result<()> {
 
 fn an_ephemeral_volume_goes_with_its_pod(one: &Desktop) -> Result<()> {
     let volume = json!({"ephemeral": {"volumeClaimTemplate": {"spec": claim_spec("local")}}});
-    one.apply(&pod_with("scratch", None, volume, "touch /data/file")?)?;
-    one.pod_in("scratch", &["Succeeded"])?;
+    one.run_pod(&pod_with("scratch", None, volume, "touch /data/file")?, "Succeeded")?;
     until_output(one, "get pvc scratch-data", "Bound")?;
     one.kubectl("delete pod scratch")?.ok()?;
     one.gone("pv", "")

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use gaggle_lab::bench::{Bench, Damage, Desktop, Up, on_bench, on_cluster};
-use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, is_ready, patient_deployment};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, is_ready, patient_deployment};
 use nix::sys::signal::Signal;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -104,8 +104,7 @@ fn full_a_voter_whose_log_and_documents_are_gone_or_damaged_gets_them_back() {
 fn full_a_desktop_alone_with_a_damaged_log_says_what_is_lost_and_has_what_was_asked_for() {
     on_cluster(1, |bench| {
         let one = bench.desktop(1);
-        one.apply(&deployment("web", 2))?;
-        one.replicas("web", 2, SOON)?;
+        one.run_replicas("web", 2)?;
         one.kubectl("create configmap asked-for --from-literal=a=b")?.ok()?;
         // Its document follows what was ordered, and a second change waits for that.
         one.kubectl("label configmap asked-for second=change")?.ok()?;
@@ -127,8 +126,7 @@ fn full_every_address_changes_at_once_while_all_run() {
     on_bench(3, |bench| {
         let cluster = bench.up()?;
         let one = bench.desktop(1);
-        one.apply(&deployment("web", 6))?;
-        one.replicas("web", 6, SOON)?;
+        one.run_replicas("web", 6)?;
         let running = each_started(bench)?;
         // Two of them even swap theirs, so that what was remembered leads to the wrong desktop.
         for (index, last_byte) in [(1, 99), (2, 3), (3, 2)] {
@@ -165,8 +163,7 @@ fn full_all_are_off_at_once_and_come_back_in_any_order_at_other_addresses() {
     on_bench(5, |bench| {
         let cluster = bench.up()?;
         let one = bench.desktop(1);
-        one.apply(&deployment("web", 5))?;
-        one.replicas("web", 5, SOON)?;
+        one.run_replicas("web", 5)?;
         let mut written = Vec::new();
         for (round, order) in [[5, 3, 1, 4, 2], [2, 1, 5, 3, 4]].into_iter().enumerate() {
             let name = format!("round-{round}");
@@ -209,8 +206,7 @@ fn sleepers(desktops: usize, choose: impl FnOnce(usize) -> Vec<usize>) {
         let sleeping = choose(leader.index());
         let awake: Vec<&Desktop> =
             bench.desktops().iter().filter(|d| !sleeping.contains(&d.index())).collect();
-        leader.apply(&deployment("web", 4))?;
-        leader.replicas("web", 4, SOON)?;
+        leader.run_replicas("web", 4)?;
         leader.kubectl("create configmap before --from-literal=a=b")?.ok()?;
         bench.each_of(&sleeping, Desktop::suspend)?;
         match awake.first() {
@@ -253,8 +249,7 @@ fn full_a_whole_room_that_slept_goes_on_where_it_was() {
 fn full_a_docker_that_is_stuck_makes_its_desktop_not_ready_and_costs_no_pod() {
     on_cluster(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
-        one.apply(&deployment("web", 4))?;
-        one.replicas("web", 4, SOON)?;
+        one.run_replicas("web", 4)?;
         let running = each_started(bench)?;
         two.engine().signal(Signal::SIGSTOP)?;
         bench.wait_until(SOON, "the stuck engine to be told of", || {
@@ -290,8 +285,7 @@ fn a_full_disk_refuses_writes_in_words_and_goes_on_when_there_is_room() {
         let one = bench.desktop(1);
         one.small_disk(48)?;
         bench.up()?;
-        one.apply(&deployment("web", 2))?;
-        one.replicas("web", 2, SOON)?;
+        one.run_replicas("web", 2)?;
         one.kubectl("create configmap before --from-literal=a=b")?.ok()?;
         let running = started(one)?;
         one.fill_disk()?;
@@ -404,8 +398,7 @@ fn slow_and_not_wrong<T>(
     on_bench(3, |bench| {
         let cluster = bench.up()?;
         let one = bench.desktop(1);
-        one.apply(&deployment("web", 3))?;
-        one.replicas("web", 3, SOON)?;
+        one.run_replicas("web", 3)?;
         let bad = worsen(bench)?;
         let mut written = Vec::new();
         for round in 0..12_usize {

@@ -28,8 +28,7 @@ fn the_second_node_with_a_host_name_takes_a_distinct_name() {
     on_bench(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
         ensure!(start_as_d1(bench, one)? == "d1");
-        one.apply(&pod("sleeper", "sleep 1000"))?;
-        one.pod_in("sleeper", &["Running"])?;
+        one.run_pod(&pod("sleeper", "sleep 1000"), "Running")?;
         let name = start_as_d1(bench, two)?;
         ensure!(name.starts_with("d1-") && two.daemon_log().contains("--name"), "it is named {name}");
         let created = two.docker("events --since 1h --until 0s --filter type=container")?.ok()?;

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use gaggle_lab::bench::{
     Bench, BenchConfig, ClusterStatus, Desktop, Image, Up, on_bench, on_cluster, poll, with_bench,
 };
-use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, is_ready, node_of, pod_on, summary};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, is_ready, node_of, pod_on, summary};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,8 +24,7 @@ fn replicas_are_replaced(
         let (follower, leader) = follower_and_leader(bench, &cluster)?;
         let victim = victim(follower, leader);
         let survivor = bench.desktop(if victim == 1 { 2 } else { 1 });
-        survivor.apply(&deployment("web", 6))?;
-        let before = survivor.replicas("web", 6, SOON)?;
+        let before = survivor.run_replicas("web", 6)?;
         let name = bench.desktop(victim).name();
         ensure!(
             before.iter().any(|pod| node_of(pod) == name),
@@ -34,15 +33,7 @@ fn replicas_are_replaced(
         );
 
         kill(bench.desktop(victim))?;
-        bench.wait_until(RECOVERS, "six replicas on the two that are left", || {
-            let pods = survivor.list("pods", "-l app=web")?;
-            let ready = pods
-                .iter()
-                .filter(|pod| gaggle_lab::testing::kube::is_ready(pod) && node_of(pod) != name)
-                .count();
-            ensure!(ready == 6, "{ready}: {}", summary(&pods));
-            Ok(Some(()))
-        })?;
+        survivor.recovers("web", 6, |node| node != name)?;
         let nodes = survivor.kubectl("get nodes --no-headers")?.ok()?;
         ensure!(nodes.lines().any(|line| line.starts_with(&name) && line.contains("NotReady")), "{nodes}");
 
@@ -200,8 +191,7 @@ fn containers(desktop: &Desktop) -> Result<BTreeMap<String, String>> {
 fn full_a_killed_daemon_finds_its_containers_again() {
     on_cluster(3, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
-        one.apply(&deployment("web", 6))?;
-        one.replicas("web", 6, SOON)?;
+        one.run_replicas("web", 6)?;
         one.apply(&pod_on("doomed", Some("d2"), "busybox", "sleep 1000"))?;
         one.apply(&pod_on(
             "ends-meanwhile",
@@ -283,8 +273,7 @@ fn acknowledged_writes_survive_the_death_of_all_daemons() {
 fn full_a_minority_reads_keeps_writes_and_schedules_nothing() {
     on_cluster(3, |bench| {
         let three = bench.desktop(3);
-        three.apply(&deployment("web", 3))?;
-        three.replicas("web", 3, SOON)?;
+        three.run_replicas("web", 3)?;
         bench.cut(&[&[1, 2], &[3]])?;
         three.loses_quorum(SOON)?;
         ensure!(three.kubectl("get pods -o name")?.ok()?.lines().count() >= 3, "reads go on");
@@ -318,8 +307,7 @@ fn containers_of_others_are_never_touched() {
         }
         bench.up()?;
         let one = bench.desktop(1);
-        one.apply(&deployment("web", 4))?;
-        one.replicas("web", 4, SOON)?;
+        one.run_replicas("web", 4)?;
         bench.desktop(2).kill_daemon()?;
         bench.desktop(2).restart_daemon()?;
         bench.assembled(&[1, 2])?;
@@ -359,8 +347,7 @@ fn full_an_engine_may_be_absent_at_the_start() {
         two.start_engine()?;
         two.load(&image)?;
         bench.assembled(&[1, 2])?;
-        one.apply(&pod_on("late", Some("d2"), "busybox", "echo ran"))?;
-        one.pod_in("late", &["Succeeded"])?;
+        one.run_pod(&pod_on("late", Some("d2"), "busybox", "echo ran"), "Succeeded")?;
         Ok(())
     });
 }
@@ -369,8 +356,7 @@ fn full_an_engine_may_be_absent_at_the_start() {
 fn an_engine_may_die_and_come_back() {
     on_cluster(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
-        one.apply(&deployment("web", 4))?;
-        one.replicas("web", 4, SOON)?;
+        one.run_replicas("web", 4)?;
         let before = containers(two)?;
         two.kill_engine()?;
         bench.eventually(SOON, "the desktop without an engine to be said not ready", || {
@@ -392,8 +378,7 @@ fn full_a_suspended_desktop_comes_back() {
         let cluster = bench.up()?;
         let (sleeper, leader) = follower_and_leader(bench, &cluster)?;
         let awake = bench.desktop(leader);
-        awake.apply(&deployment("web", 3))?;
-        awake.replicas("web", 3, SOON)?;
+        awake.run_replicas("web", 3)?;
         bench.desktop(sleeper).suspend()?;
         let name = bench.desktop(sleeper).name();
         bench.eventually(RECOVERS, "the sleeper to be missed", || {
@@ -481,8 +466,7 @@ fn a_corrupt_data_directory_gives_an_error_and_no_panic() {
 fn full_a_daemon_leaves_when_it_is_asked_to() {
     on_cluster(3, |bench| {
         let (one, three) = (bench.desktop(1), bench.desktop(3));
-        one.apply(&deployment("web", 3))?;
-        one.replicas("web", 3, SOON)?;
+        one.run_replicas("web", 3)?;
         let began = std::time::Instant::now();
         three.stop_daemon()?;
         let code = bench.wait_until(SOON, "its exit code", || Ok(three.daemon().exit_code()))?;

@@ -103,8 +103,7 @@ fn lost_voters(kill: impl Fn(&Desktop) -> Result<()>) {
         let before = five_with_three_voters(bench)?;
         let (lost, rest) = two_voters(bench, &before)?;
         let survivor = bench.desktop(rest[0]);
-        survivor.apply(&deployment("web", 5))?;
-        survivor.replicas("web", 5, SOON)?;
+        survivor.run_replicas("web", 5)?;
         let mut names = Vec::new();
         for round in 0..6 {
             for &index in &rest[..2] {
@@ -128,13 +127,7 @@ fn lost_voters(kill: impl Fn(&Desktop) -> Result<()>) {
         told(bench, survivor, "GroupFoundedAnew", &lost)?;
         names.push("after".into());
         survivor.write("after")?;
-        bench.wait_until(RECOVERS, "five replicas on the three that are left", || {
-            let pods = survivor.list("pods", "-l app=web")?;
-            let here = |node: String| rest.iter().any(|&index| bench.desktop(index).name() == node);
-            let ready = pods.iter().filter(|pod| is_ready(pod) && here(node_of(pod))).count();
-            ensure!(ready == 5, "{ready}: {}", summary(&pods));
-            Ok(Some(()))
-        })?;
+        survivor.recovers("web", 5, |node| rest.iter().any(|&index| bench.desktop(index).name() == node))?;
         eprintln!("and all ran again after {:.1} s", killed.elapsed().as_secs_f64());
 
         for index in lost {
@@ -164,8 +157,7 @@ fn full_a_leader_that_is_cut_off_with_the_voters_schedules_nothing_and_the_large
         let before = five_with_three_voters(bench)?;
         let (cut, rest) = two_voters(bench, &before)?;
         let (old_leader, survivor) = (bench.desktop(cut[0]), bench.desktop(rest[0]));
-        survivor.apply(&deployment("web", 5))?;
-        survivor.replicas("web", 5, SOON)?;
+        survivor.run_replicas("web", 5)?;
         survivor.write("before")?;
         bench.cut(&[&cut, &rest])?;
         // While its leases last it may still order, with two of three voters and nobody who survives it.
@@ -216,8 +208,7 @@ fn full_one_of_three_waits_until_people_say_go_on() {
     on_bench(3, |bench| {
         let before = bench.up()?;
         let one = bench.desktop(1);
-        one.apply(&deployment("web", 3))?;
-        one.replicas("web", 3, SOON)?;
+        one.run_replicas("web", 3)?;
         let refused = one.gaggle("recover --yes")?;
         ensure!(!refused.success() && refused.stderr.contains("nothing to recover"), "{refused}");
         bench.desktop(2).power_cut()?;
@@ -242,12 +233,7 @@ fn full_one_of_three_waits_until_people_say_go_on() {
         let alone = together(bench, &[1], 1, RECOVERS)?;
         ensure!(alone.group != before.group, "{alone:?}");
         self::told(bench, one, "GroupFoundedApart", &[2, 3])?;
-        bench.wait_until(RECOVERS, "all replicas on the one that is left", || {
-            let pods = one.list("pods", "-l app=web")?;
-            let here = pods.iter().filter(|pod| is_ready(pod) && node_of(pod) == "d1").count();
-            ensure!(here == 3, "{}", summary(&pods));
-            Ok(Some(()))
-        })?;
+        one.recovers("web", 3, |node| node == "d1")?;
         one.write("alone")?;
 
         for index in [2, 3] {

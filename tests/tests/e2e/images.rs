@@ -33,8 +33,7 @@ fn an_image_that_one_desktop_has_runs_on_all() {
         one.apply(&pod_on("other-name", Some("d2"), "untagged", "echo ran"))?;
         two.pod_in("other-name", &["Succeeded"])?;
         one.power_cut()?;
-        three.apply(&pod_on("second", Some("d3"), "untagged", "echo ran"))?;
-        three.pod_in("second", &["Succeeded"])?;
+        three.run_pod(&pod_on("second", Some("d3"), "untagged", "echo ran"), "Succeeded")?;
         Ok(())
     });
 }
@@ -248,8 +247,7 @@ fn full_a_slow_registry_shows_progress_and_a_private_one_gets_credentials() {
 
         // 8 MB take 16 s so: somebody who waits for that long is told how it goes.
         bench.slow_gateway(4000)?;
-        one.apply(&pod_on("first", Some("d2"), &name, "sleep 100000"))?;
-        one.pod_in("first", &["Running"])?;
+        one.run_pod(&pod_on("first", Some("d2"), &name, "sleep 100000"), "Running")?;
         let told = events(one, "first")?;
         let begins = |reason: &str, start: &str| {
             told.iter().any(|(told, message)| told == reason && message.starts_with(start))
@@ -261,8 +259,7 @@ fn full_a_slow_registry_shows_progress_and_a_private_one_gets_credentials() {
         ensure!(!told.iter().any(|(reason, _)| reason == "Failed"), "{told:?}");
 
         drop(registry);
-        one.apply(&pod_on("second", Some("d3"), &name, "sleep 100000"))?;
-        one.pod_in("second", &["Running"])?;
+        one.run_pod(&pod_on("second", Some("d3"), &name, "sleep 100000"), "Running")?;
         ensure!(id(two)? == id(three)?, "another image of the same name");
         let told = events(one, "second")?;
         ensure!(
@@ -273,8 +270,7 @@ fn full_a_slow_registry_shows_progress_and_a_private_one_gets_credentials() {
 
         // An image pinned by digest comes from a peer too, although Docker exports it without a name.
         let pinned = two.docker(&format!("image inspect -f '{{{{index .RepoDigests 0}}}}' {name}"))?.ok()?;
-        one.apply(&pod_on("pinned", Some("d3"), pinned.trim(), "true"))?;
-        one.pod_in("pinned", &["Succeeded"])?;
+        one.run_pod(&pod_on("pinned", Some("d3"), pinned.trim(), "true"), "Succeeded")?;
 
         // The registry is back, and asks for a password, which the namespace's ServiceAccount has.
         bench.slow_gateway(1_000_000)?;
@@ -288,8 +284,10 @@ fn full_a_slow_registry_shows_progress_and_a_private_one_gets_credentials() {
         .ok()?;
         let patch = r#"{"imagePullSecrets": [{"name": "regcred"}]}"#;
         one.kubectl(&format!("patch serviceaccount default -p '{patch}'"))?.ok()?;
-        one.apply(&pod_on("third", Some("d1"), &name, "sleep 100000").replace("IfNotPresent", "Always"))?;
-        let third = one.pod_in("third", &["Running"])?;
+        let third = one.run_pod(
+            &pod_on("third", Some("d1"), &name, "sleep 100000").replace("IfNotPresent", "Always"),
+            "Running",
+        )?;
         ensure!(third["spec"]["imagePullSecrets"][0]["name"] == "regcred", "{}", third["spec"]);
         let told = events(one, "third")?;
         ensure!(told.iter().any(|(_, message)| message.starts_with("Successfully pulled")), "{told:?}");

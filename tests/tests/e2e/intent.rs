@@ -2,15 +2,14 @@
 
 use anyhow::{Result, ensure};
 use gaggle_lab::bench::on_cluster;
-use gaggle_lab::testing::kube::{SOON, deployment};
+use gaggle_lab::testing::kube::SOON;
 use serde_json::Value;
 
 #[test]
 fn two_edits_of_one_object_are_both_there_and_of_one_field_one_is_and_it_is_said() {
     on_cluster(3, |bench| {
         let (one, three) = (bench.desktop(1), bench.desktop(3));
-        one.apply(&deployment("web", 1))?;
-        one.replicas("web", 1, SOON)?;
+        one.run_replicas("web", 1)?;
         one.kubectl("create secret generic key --from-literal=word=first")?.ok()?;
         bench.cut(&[&[1, 2], &[3]])?;
         three.loses_quorum(SOON)?;

@@ -38,8 +38,7 @@ fn a_mistyped_passphrase_is_pointed_out_and_gives_way_and_reset_starts_over() {
         ensure!(one.gaggle("status")?.ok()?.contains("no more nodes may fail"));
         ensure!(one.gaggle("status -o json")?.json()?["may_fail"] == 0);
 
-        one.apply(&pod_on("sleeper", Some("d2"), "busybox", "sleep 1000"))?;
-        one.pod_in("sleeper", &["Running"])?;
+        one.run_pod(&pod_on("sleeper", Some("d2"), "busybox", "sleep 1000"), "Running")?;
         two.kill_daemon()?;
         let said = two.gaggle("up velvet-thunder-orchid-basalt-nimble-harbor")?.refused()?;
         ensure!(said.contains("another cluster") && said.contains("gaggle reset"), "{said}");

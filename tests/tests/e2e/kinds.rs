@@ -126,8 +126,7 @@ fn rules_are_kept(desktop: &Desktop) -> Result<()> {
 }
 
 fn a_drain_waits_for_the_budget(desktop: &Desktop) -> Result<()> {
-    desktop.apply(&deployment("web", 2))?;
-    let pods = desktop.replicas("web", 2, SOON)?;
+    let pods = desktop.run_replicas("web", 2)?;
     desktop.kubectl("create pdb web --selector=app=web --min-available=2")?.ok()?;
     poll(SOON, "the budget to be counted", || {
         let budget = desktop.get("pdb", "web")?;

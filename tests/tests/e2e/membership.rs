@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, on_bench};
-use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment, node_of, summary};
+use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use std::time::{Duration, Instant};
 
 /// What a daemon logs when it takes another one for dead.
@@ -75,14 +75,13 @@ fn full_a_dead_desktop_and_a_living_one_are_evicted_for_good() {
         let others: Vec<usize> = (1..=4).filter(|index| *index != leader).collect();
         let (dead, living, witness) =
             (bench.desktop(others[0]), bench.desktop(others[1]), bench.desktop(others[2]));
-        witness.apply(&deployment("web", 6))?;
-        witness.replicas("web", 6, SOON)?;
+        witness.run_replicas("web", 6)?;
 
         let asked = witness.gaggle(&format!("evict {}", dead.name()))?;
         ensure!(asked.code == 2, "nobody can be asked: {asked:?}");
         dead.power_cut()?;
         witness.gaggle(&format!("evict --yes {}", dead.name()))?.ok()?;
-        runs_without(bench, witness, &dead.name())?;
+        runs_without(witness, &dead.name())?;
         dead.boot()?;
         dead.daemon().wait_end(SOON)?;
         let log = dead.daemon_log();
@@ -94,7 +93,7 @@ fn full_a_dead_desktop_and_a_living_one_are_evicted_for_good() {
         living.daemon().wait_end(RECOVERS)?;
         let log = living.daemon_log();
         ensure!(log.contains("was evicted from the cluster"), "{log}");
-        runs_without(bench, witness, &living.name())?;
+        runs_without(witness, &living.name())?;
         let left = living.docker("ps --format '{{.Command}}'")?.ok()?;
         ensure!(!left.contains("sleep 100000"), "its containers still run: {left}");
 
@@ -108,16 +107,8 @@ fn full_a_dead_desktop_and_a_living_one_are_evicted_for_good() {
 }
 
 /// Six replicas run, none on the evicted desktop, which is on no list.
-fn runs_without(bench: &Bench, witness: &Desktop, name: &str) -> Result<()> {
+fn runs_without(witness: &Desktop, name: &str) -> Result<()> {
     let nodes = witness.kubectl("get nodes --no-headers")?.ok()?;
     ensure!(!nodes.contains(name), "{name} is still on the roster: {nodes}");
-    bench.wait_until(RECOVERS, "six replicas on the others", || {
-        let pods = witness.list("pods", "-l app=web")?;
-        let ready = pods
-            .iter()
-            .filter(|pod| gaggle_lab::testing::kube::is_ready(pod) && node_of(pod) != name)
-            .count();
-        ensure!(ready == 6, "{ready}: {}", summary(&pods));
-        Ok(Some(()))
-    })
+    witness.recovers("web", 6, |node| node != name)
 }

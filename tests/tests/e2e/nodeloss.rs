@@ -240,12 +240,7 @@ spec:
         let patient = inspect(three)?;
 
         bench.cut(&[&[1, 2], &[3]])?;
-        bench.wait_until(RECOVERS, "six replicas on the two that are left", || {
-            let pods = one.list("pods", "-l app=web")?;
-            let ready = pods.iter().filter(|pod| is_ready(pod) && node_of(pod) != "d3").count();
-            ensure!(ready == 6, "{ready}: {}", summary(&pods));
-            Ok(Some(()))
-        })?;
+        one.recovers("web", 6, |node| node != "d3")?;
         ensure!(inspect(three)? == patient, "what was cut off goes on");
         bench.heal()?;
         bench.assembled(&[1, 2, 3])?;

@@ -42,8 +42,7 @@ fn a_panic_stops_only_its_object_and_a_lost_task_stops_its_daemon() {
 
         // The next leader meets the same objects.
         node.write("after")?;
-        node.apply(&deployment("second", 1))?;
-        node.replicas("second", 1, SOON)?;
+        node.run_replicas("second", 1)?;
         reported(node, &broken)
     });
 }

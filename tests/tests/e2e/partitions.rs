@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use gaggle_lab::bench::{Bench, Desktop, on_cluster};
-use gaggle_lab::testing::kube::{RECOVERS, SOON, as_yaml, deployment, is_ready, node_of, summary};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, as_yaml, deployment, node_of, summary};
 use std::collections::BTreeSet;
 
 const REPLICAS: usize = 5;
@@ -43,12 +43,7 @@ fn goes_on(bench: &Bench, side: &[usize], round: usize) -> Result<()> {
     );
     desktop.kubectl(&format!("annotate --overwrite deployment web many={round}"))?.ok()?;
     // What ran on the other side is replaced on this one.
-    bench.wait_until(RECOVERS, "the replicas on the side that acts", || {
-        let pods = desktop.list("pods", "-l app=web")?;
-        let here = pods.iter().filter(|pod| is_ready(pod) && names.contains(&node_of(pod))).count();
-        ensure!(here == REPLICAS, "{here} run: {}", summary(&pods));
-        Ok(Some(()))
-    })
+    desktop.recovers("web", REPLICAS, |node| names.iter().any(|name| name == node))
 }
 
 /// A side with half of the desktops or less: keeps what runs, answers, and keeps what is written, but decides nothing.
@@ -115,8 +110,7 @@ fn is_whole(bench: &Bench, sides: &[&[usize]], round: usize) -> Result<()> {
 #[test]
 fn full_any_cut_of_five_desktops_heals() {
     on_cluster(5, |bench| {
-        bench.desktop(1).apply(&deployment("web", REPLICAS))?;
-        bench.desktop(1).replicas("web", REPLICAS, SOON)?;
+        bench.desktop(1).run_replicas("web", REPLICAS)?;
         type Cut = fn(&[usize]) -> Vec<Vec<usize>>;
         let cuts: [(&str, Cut); 4] = [
             ("the leader with the many", |five| vec![five[..3].to_vec(), five[3..].to_vec()]),

@@ -62,8 +62,7 @@ fn every_desktop_serves_the_same_pods_and_their_logs(bench: &Bench) -> Result<()
 fn logs_are_followed_across_desktops(bench: &Bench) -> Result<()> {
     let (one, three) = (bench.desktop(1), bench.desktop(3));
     let line = "echo first; while [ ! -e /tmp/go ]; do sleep 0.1; done; echo last";
-    one.apply(&pod_on("talker", Some("d3"), "busybox", line))?;
-    let running = one.pod_in("talker", &["Running"])?;
+    let running = one.run_pod(&pod_on("talker", Some("d3"), "busybox", line), "Running")?;
     one.make_kubeconfig()?;
     let follower = one.start("kubectl logs -f talker")?;
     follower.wait_for("first", SOON)?;
@@ -251,8 +250,7 @@ fn a_deployment_scales_rolls_out_and_back(bench: &Bench) -> Result<()> {
 
 fn a_broken_rollout_keeps_the_old_replicas(bench: &Bench) -> Result<()> {
     let desktop = bench.desktop(2);
-    desktop.apply(&deployment("web", 3))?;
-    desktop.replicas("web", 3, SOON)?;
+    desktop.run_replicas("web", 3)?;
     desktop.kubectl("set image deployment/web main=nobody-has-this:1")?.ok()?;
     let stuck = desktop.kubectl("rollout status deployment/web --timeout=8s")?;
     ensure!(!stuck.success(), "it cannot have succeeded: {stuck}");
@@ -345,8 +343,7 @@ fn kubectl_shows_labels_waits_and_watches(bench: &Bench) -> Result<()> {
 fn a_cordoned_desktop_gets_no_pods_and_pending_ones_say_why(bench: &Bench) -> Result<()> {
     let desktop = bench.desktop(1);
     desktop.kubectl("cordon d2")?.ok()?;
-    desktop.apply(&deployment("spread", 4))?;
-    let pods = desktop.replicas("spread", 4, SOON)?;
+    let pods = desktop.run_replicas("spread", 4)?;
     ensure!(pods.iter().all(|pod| node_of(pod) != "d2"), "a cordoned desktop got a pod");
     desktop.apply(&pod_on("waits", Some("d2"), "busybox", "sleep 1000"))?;
     poll_for_text(SOON, &["FailedScheduling", "unschedulable", "0/3 nodes are available"], || {

@@ -123,8 +123,7 @@ fn a_closed_terminal_switches_a_node_off_and_only_down_forgets_it() {
         start(one, "ignore", "")?;
         start(two, "default", "--cpu 1 --memory 1Gi --label gpu=yes")?;
         bench.assembled(&[1, 2])?;
-        one.apply(&pod_on("sleeper", Some("d2"), "busybox", "sleep 1000"))?;
-        one.pod_in("sleeper", &["Running"])?;
+        one.run_pod(&pod_on("sleeper", Some("d2"), "busybox", "sleep 1000"), "Running")?;
         for edit in ["label node d2 room=12", "cordon d2", "taint node d2 owner=x:NoSchedule"] {
             one.kubectl(edit)?.ok()?;
         }
@@ -254,8 +253,7 @@ fn full_results_in_the_lost_tail_of_an_epoch_are_merged() {
 fn full_a_node_that_cannot_leave_does_not_wait_for_pods_that_have_ended() {
     on_cluster(3, |bench| {
         let one = bench.desktop(1);
-        one.apply(&pod_on("finished", Some("d1"), "busybox", "true"))?;
-        one.pod_in("finished", &["Succeeded"])?;
+        one.run_pod(&pod_on("finished", Some("d1"), "busybox", "true"), "Succeeded")?;
         bench.desktop(3).power_cut()?;
         status_says(one, &["is working: 2 of 3"])?;
         one.daemon().signal(Signal::SIGTERM)?;

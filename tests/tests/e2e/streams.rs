@@ -157,8 +157,7 @@ fn ports_of_pods_are_forwarded() {
         // One server for all, and one for the pod's own loopback.
         let line =
             "mkdir /www; echo hello > /www/hello; httpd -p 127.0.0.1:82 -h /www; httpd -f -p 80 -h /www";
-        one.apply(&pod_on("web", Some("d2"), "busybox", line))?;
-        one.pod_in("web", &["Running"])?;
+        one.run_pod(&pod_on("web", Some("d2"), "busybox", line), "Running")?;
         let noise = one.dir().join("noise");
         one.kubectl(&format!("cp '{}' web:/www/noise", noise.display()))?.ok()?;
         one.kubectl("expose pod web --port 8080 --target-port 80")?.ok()?;
@@ -221,8 +220,7 @@ fn ports_of_pods_are_forwarded() {
 fn full_a_running_pod_is_looked_into() {
     on_cluster(2, |bench| {
         let one = bench.desktop(1);
-        one.apply(&pod_on("there", Some("d2"), "busybox", "sleep 98765"))?;
-        one.pod_in("there", &["Running"])?;
+        one.run_pod(&pod_on("there", Some("d2"), "busybox", "sleep 98765"), "Running")?;
         let debug = |line: &str| format!("debug --image=busybox --image-pull-policy=IfNotPresent {line}");
         // Someone beside it, who sees the processes of the one that is looked at.
         one.kubectl(&debug("there -c look --target=main -- sh -c 'ps; hostname'"))?.ok()?;

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use gaggle_lab::bench::{Desktop, Up, on_bench};
 use gaggle_lab::seed::Seed;
-use gaggle_lab::testing::kube::{RECOVERS, SOON, deployment};
+use gaggle_lab::testing::kube::{RECOVERS, SOON};
 
 #[test]
 fn a_dead_voter_is_replaced_one_joins_meanwhile_and_the_leader_leaves() {
@@ -68,8 +68,7 @@ fn full_nine_desktops_are_restarted_in_any_order_and_everything_is_there() {
     on_bench(9, |bench| {
         let status = bench.up()?;
         let one = bench.desktop(1);
-        one.apply(&deployment("web", 9))?;
-        one.replicas("web", 9, SOON)?;
+        one.run_replicas("web", 9)?;
         let mut names = Vec::new();
         let mut seed = Seed::new(9).part("orders", 9);
         // One after the other without a pause, as by somebody who walks through the room; then three at a time.

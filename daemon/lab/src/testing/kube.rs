@@ -127,6 +127,32 @@ impl Desktop {
         })
     }
 
+    /// Applies the JSON manifest of a pod, waits until the pod has this phase, and returns it.
+    #[track_caller]
+    pub fn run_pod(&self, manifest: &str, phase: &str) -> Result<Value> {
+        let pod: Value = serde_json::from_str(manifest)?;
+        self.apply(manifest)?;
+        self.pod_in(pod["metadata"]["name"].as_str().context("a pod without a name")?, &[phase])
+    }
+
+    /// Applies a [`deployment`], and waits for its [replicas](Self::replicas).
+    #[track_caller]
+    pub fn run_replicas(&self, app: &str, wanted: usize) -> Result<Vec<Value>> {
+        self.apply(&deployment(app, wanted))?;
+        self.replicas(app, wanted, SOON)
+    }
+
+    /// Waits until exactly so many pods of a Deployment are ready on the nodes whose names `counts` accepts.
+    #[track_caller]
+    pub fn recovers(&self, app: &str, wanted: usize, counts: impl Fn(&str) -> bool) -> Result<()> {
+        poll(RECOVERS, &format!("{wanted} replicas of {app} on the remaining nodes"), || {
+            let pods = self.list("pods", &format!("-l app={app}"))?;
+            let ready = pods.iter().filter(|pod| is_ready(pod) && counts(&node_of(pod))).count();
+            ensure!(ready == wanted, "{ready} ready: {}", summary(&pods));
+            Ok(Some(()))
+        })
+    }
+
     /// Waits until this node sees no quorum.
     #[track_caller]
     pub fn loses_quorum(&self, deadline: Duration) -> Result<()> {

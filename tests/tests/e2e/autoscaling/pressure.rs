@@ -33,8 +33,7 @@ fn a_node_whose_docker_disk_is_full_gives_its_work_to_others() {
         small.load_own(&bench.image(&Image::named(&["owners:1"]))?)?;
         bench.up()?;
         // It fetches busybox from its peer.
-        small.apply(&pod_on("first", Some("d2"), "busybox", "true"))?;
-        small.pod_in("first", &["Succeeded"])?;
+        small.run_pod(&pod_on("first", Some("d2"), "busybox", "true"), "Succeeded")?;
         small.kubectl("delete pod first")?.ok()?;
         let images = || small.docker("images --format '{{.Repository}}'")?.ok();
         ensure!(images()?.contains("busybox"));
@@ -75,8 +74,7 @@ fn full_memory_pressure_evicts_by_class_and_passes() {
         bench.assembled(&[1])?;
         let guaranteed =
             sized_pod("guaranteed", &hold(500), json!({"limits": {"cpu": "500m", "memory": "550Mi"}}))?;
-        node.apply(&guaranteed.to_string())?;
-        node.pod_in("guaranteed", &["Running"])?;
+        node.run_pod(&guaranteed.to_string(), "Running")?;
         let grow = "head -c 240000000 /dev/zero > /scratch/a; while head -c 3000000 /dev/zero >> /scratch/a; do sleep 1; done";
         node.apply(&with_scratch(sized_pod("best-effort", grow, json!({}))?, json!({"medium": "Memory"})))?;
         evicted(node, "best-effort", "low on resource: memory (offered memory)")?;

@@ -95,8 +95,7 @@ fn priority_preempts(bench: &Bench) -> Result<()> {
     node.kubectl("create priorityclass urgent --value 10")?.ok()?;
     let mut urgent = sized_pod("urgent", "true", most)?;
     urgent["spec"]["priorityClassName"] = "urgent".into();
-    node.apply(&urgent.to_string())?;
-    node.pod_in("urgent", &["Succeeded"])?;
+    node.run_pod(&urgent.to_string(), "Succeeded")?;
     shows(node, "get events", &["Preempted by pod default/urgent on node d1"])?;
     // With backoffLimit 0, the Job goes on only if that was no failure.
     node.replicas("patient", 1, SOON).map(drop)

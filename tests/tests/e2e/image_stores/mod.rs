@@ -68,8 +68,7 @@ fn full_equal_digests_are_one_build_in_both_stores() -> Result<()> {
             enter(node, name)?;
         }
         let run = |pod: &str, node: &str, image: &str| {
-            client.apply(&pod_on(pod, Some(node), image, "test -s /noise"))?;
-            client.pod_in(pod, &["Succeeded"]).map(drop)
+            client.run_pod(&pod_on(pod, Some(node), image, "test -s /noise"), "Succeeded").map(drop)
         };
 
         run("first", "d2", &copied)?;
@@ -87,8 +86,10 @@ fn full_equal_digests_are_one_build_in_both_stores() -> Result<()> {
             Ok(Some(()))
         })?;
 
-        client.apply(&pod_on("always", Some("d3"), &copied, "true").replace("IfNotPresent", "Always"))?;
-        client.pod_in("always", &["Succeeded"])?;
+        client.run_pod(
+            &pod_on("always", Some("d3"), &copied, "true").replace("IfNotPresent", "Always"),
+            "Succeeded",
+        )?;
         let saved: u64 = new.exec(&format!("docker save {copied} | wc -c"))?.ok()?.trim().parse()?;
         ensure!(saved > 1 << 20, "after a pull, the copy is saved as {saved} bytes");
 
@@ -132,8 +133,7 @@ fn full_a_full_containerd_disk_is_reported_and_its_fetched_images_are_removed() 
         node.exec(&format!("set -e; cd '{}'; {moved}", node.dir().display()))?.ok()?;
         node.start_engine_from(Some(&new_docker))?;
         bench.up()?;
-        node.apply(&pod_on("first", Some("d2"), "busybox", "true"))?;
-        node.pod_in("first", &["Succeeded"])?;
+        node.run_pod(&pod_on("first", Some("d2"), "busybox", "true"), "Succeeded")?;
         node.kubectl("delete pod first")?.ok()?;
         let has_busybox = || Ok::<_, anyhow::Error>(node.docker("images")?.ok()?.contains("busybox"));
         ensure!(has_busybox()?);

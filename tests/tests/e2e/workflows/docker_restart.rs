@@ -33,8 +33,7 @@ fn a_step_runs_again_if_docker_may_have_lost_its_result() {
     on_cluster(1, |bench| {
         let node = bench.desktop(1);
         // Without a running container, Docker starts as after a reboot, which interrupts all steps.
-        node.apply(&pod("bystander", "sleep 100000"))?;
-        node.pod_in("bystander", &["Running"])?;
+        node.run_pod(&pod("bystander", "sleep 100000"), "Running")?;
         let gates = node.dir().join("gates");
         std::fs::create_dir(&gates)?;
         for (name, stops_docker, stops_daemon) in

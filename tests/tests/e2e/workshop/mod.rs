@@ -237,8 +237,7 @@ fn full_a_guest_works_without_reaching_the_leader_and_after_its_loss() {
         play(guest, &dir, &[put])?;
         leader.power_cut()?;
         shows(bench, guest, 3, &json!({"relayed": {}}))?;
-        guest.apply(&pod_on("after", Some("d4"), "busybox", "true"))?;
-        guest.pod_in("after", &["Succeeded"])?;
+        guest.run_pod(&pod_on("after", Some("d4"), "busybox", "true"), "Succeeded")?;
         guest.power_cut()?;
         others[0].make_kubeconfig()?;
         play(others[0], &dir, &AFTER_THE_GUESTS[..1])
