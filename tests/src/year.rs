@@ -87,9 +87,7 @@ pub fn run(bench: &Bench, runs: usize, pace: Duration) -> Result<Vec<Sample>> {
 pub fn check_level(samples: &[Sample]) -> Result<String> {
     let median = |quarter: usize, measure: usize| {
         let part = &samples[samples.len() * quarter / 4..samples.len() * (quarter + 1) / 4];
-        let mut values: Vec<f64> = part.iter().map(|sample| sample[measure]).collect();
-        values.sort_by(f64::total_cmp);
-        values[values.len() / 2]
+        crate::figures::median(&Vec::from_iter(part.iter().map(|sample| sample[measure])))
     };
     let medians = |measure| [0, 1, 2, 3].map(|quarter| median(quarter, measure));
     let lines =

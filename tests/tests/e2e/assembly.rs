@@ -2,10 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, Up, on_bench, on_cluster};
-use gaggle_lab::testing::kube::pod_on;
-use std::time::Duration;
-
-const SOON: Duration = Duration::from_secs(60);
+use gaggle_lab::testing::kube::{SOON, pod_on};
 
 /// All at once, and every command answers on every desktop.
 fn at_once(desktops: usize) {

@@ -1,7 +1,7 @@
 //! Whatever is sent: an error that names it, nothing changed, and the daemon lives on.
 
 use crate::scenario::{self, Scenario, scenarios};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use gaggle_lab::bench::{Bench, Desktop, on_cluster};
 use gaggle_lab::testing::kube::{as_yaml, pod};
 
@@ -15,12 +15,8 @@ fn unharmed(scenarios: &[Scenario]) {
                 ensure!(desktop.daemon().pid() == daemon, "the daemon of {} was replaced", desktop.name());
                 let log = desktop.daemon_log();
                 ensure!(!log.contains("panicked"), "{} has panicked: {log}", desktop.name());
-                ensure!(
-                    resident_mib(desktop)? < 400,
-                    "{} has swollen to {} MiB",
-                    desktop.name(),
-                    resident_mib(desktop)?
-                );
+                let mib = desktop.resident_mib()?;
+                ensure!(mib < 400.0, "{} has swollen to {mib:.0} MiB", desktop.name());
             }
             bench.assembled(&[1, 2])?;
             // It does not just live, it works.
@@ -43,13 +39,6 @@ fn bad_input_is_refused_and_harms_nothing() {
         without_the_token_the_api_says_nothing,
         commands_say_what_is_wrong_with_them
     ]);
-}
-
-fn resident_mib(desktop: &Desktop) -> Result<u64> {
-    let pid = desktop.daemon().pid().context("no daemon")?;
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
-    Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? / 1024)
 }
 
 /// An object that must be refused, and the words that the refusal must hold.

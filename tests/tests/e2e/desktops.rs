@@ -32,6 +32,15 @@ fn one_state(bench: &Bench) -> Result<()> {
     })
 }
 
+fn has_all(bench: &Bench, configmaps: &[String]) -> Result<()> {
+    for desktop in bench.desktops() {
+        for name in configmaps {
+            ensure!(has(desktop, name)?, "{} has lost {name}", desktop.name());
+        }
+    }
+    Ok(())
+}
+
 fn has(desktop: &Desktop, configmap: &str) -> Result<bool> {
     Ok(desktop
         .kubectl(&format!("get configmap {configmap} --ignore-not-found -o name"))?
@@ -182,11 +191,7 @@ fn full_all_are_off_at_once_and_come_back_in_any_order_at_other_addresses() {
             let after = bench.assembled(&[1, 2, 3, 4, 5])?;
             ensure!(after.group == cluster.group, "{cluster:?} became {after:?}");
             one_state(bench)?;
-            for (desktop, name) in
-                bench.desktops().iter().flat_map(|d| written.iter().map(move |name| (d, name)))
-            {
-                ensure!(has(desktop, name)?, "{} has lost {name}", desktop.name());
-            }
+            has_all(bench, &written)?;
             one.replicas("web", 5, RECOVERS)?;
         }
         Ok(())
@@ -418,11 +423,7 @@ fn slow_and_not_wrong<T>(
         let after = bench.assembled(&[1, 2, 3])?;
         ensure!(after.group == cluster.group && after.epoch == cluster.epoch, "{cluster:?} became {after:?}");
         one_state(bench)?;
-        for (desktop, name) in bench.desktops().iter().flat_map(|d| written.iter().map(move |name| (d, name)))
-        {
-            ensure!(has(desktop, name)?, "{} has lost {name}", desktop.name());
-        }
-        Ok(())
+        has_all(bench, &written)
     });
 }
 
@@ -466,14 +467,7 @@ fn full_a_network_that_delays_and_loses_costs_no_write() {
         bench.heal_cables()?;
         let after = bench.assembled(&[1, 2, 3])?;
         ensure!(after.group == cluster.group, "{cluster:?} became {after:?}");
-        bench.wait_until(SOON, "every write on every desktop", || {
-            for (desktop, name) in
-                bench.desktops().iter().flat_map(|d| written.iter().map(move |name| (d, name)))
-            {
-                ensure!(has(desktop, name)?, "{} has lost {name}", desktop.name());
-            }
-            Ok(Some(()))
-        })?;
+        bench.wait_until(SOON, "every write on every desktop", || has_all(bench, &written).map(Some))?;
         one_state(bench)?;
         one.replicas("web", 3, RECOVERS)?;
         Ok(())

@@ -4,6 +4,7 @@ use anyhow::{Context, Result, ensure};
 use gaggle_lab::bench::{
     Bench, BenchConfig, ClusterStatus, Desktop, Image, Up, on_bench, on_cluster, poll, with_bench,
 };
+use gaggle_lab::history::check::work::expand;
 use gaggle_lab::testing::kube::{RECOVERS, SOON, is_ready, node_of, pod_on, summary};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -159,15 +160,6 @@ spec:
         }
         Ok(())
     });
-}
-
-/// `0-2,5` as the indexes it stands for.
-fn expand(ranges: &str) -> Vec<usize> {
-    let bounds = ranges.split(',').filter(|range| !range.is_empty()).filter_map(|range| {
-        let (first, last) = range.split_once('-').unwrap_or((range, range));
-        Some((first.parse::<usize>().ok()?, last.parse::<usize>().ok()?))
-    });
-    bounds.flat_map(|(first, last)| first..=last).collect()
 }
 
 /// All running containers of a desktop with the moment of their start.

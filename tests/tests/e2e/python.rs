@@ -17,10 +17,8 @@ pub(crate) fn clients() -> PathBuf {
 
 /// A Python that has the client, made once beside the binaries; an error where none can be made.
 pub(crate) fn python() -> Result<PathBuf> {
-    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let target = std::env::var_os("CARGO_TARGET_DIR");
-    let target = target.map_or_else(|| own.parent().unwrap_or(own).join("target"), PathBuf::from);
-    let (venv, wanted) = (target.join("python-client"), clients().join("requirements.txt"));
+    let (venv, wanted) =
+        (crate::skim::target_dir().join("python-client"), clients().join("requirements.txt"));
     let script = r#"
         set -e
         cmp -s "$2" "$1/made" && exit

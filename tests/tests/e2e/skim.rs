@@ -20,10 +20,13 @@ pub(crate) fn root() -> PathBuf {
     own.parent().unwrap_or(own).to_path_buf()
 }
 
+pub(crate) fn target_dir() -> PathBuf {
+    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
+}
+
+/// Beside the binaries, where examples/skim/run keeps it too.
 pub(crate) fn scratch() -> PathBuf {
-    // Beside the binaries, where examples/skim/run keeps it too.
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from);
-    target.join("skim")
+    target_dir().join("skim")
 }
 
 pub(crate) fn real_data() -> PathBuf {

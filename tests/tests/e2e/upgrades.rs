@@ -3,7 +3,7 @@
 //! A format changes in two steps (docs/internals/formats.md): the next build reads old and new and writes the old
 //! form, the one after it writes the new one.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use gaggle_lab::bench::{Bench, Desktop, Up, on_bench};
 use gaggle_lab::testing::kube::{RECOVERS, SOON, patient_deployment};
 
@@ -54,9 +54,7 @@ fn a_cluster_is_upgraded_desktop_by_desktop_under_its_pods() {
             }
         }
         // Whoever leads: each of the new ones is elected by the others and elects them.
-        let leader = bench.assembled(&[1, 2, 3])?.leader.context("no leader")?;
-        let leads =
-            bench.desktops().iter().find(|desktop| desktop.name() == leader).context("no such desktop")?;
+        let (leads, _) = bench.leader_and_others(&bench.assembled(&[1, 2, 3])?)?;
         installs(leads, AFTER_NEXT)?;
         bench.assembled(&[1, 2, 3])?;
         let names = |pods: &[serde_json::Value]| -> Vec<String> {

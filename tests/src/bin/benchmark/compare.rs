@@ -3,6 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 use gaggle_tests::comparison::{Contender, Gaggle, Quantity, Swarm, Times, time};
+use gaggle_tests::figures::{median, spread};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -53,21 +54,10 @@ fn compare(arguments: &Arguments) -> Result<usize> {
     for (quantity, seconds) in &gaggle {
         let met = median(seconds) <= quantity.limit();
         missed += usize::from(!met);
-        let other = swarm.get(quantity).map_or_else(|| "-".to_owned(), |seconds| spread(seconds));
-        let (own, verdict) = (spread(seconds), if met { "met" } else { "MISSED" });
+        let other =
+            swarm.get(quantity).map_or_else(|| "-".to_owned(), |seconds| spread(seconds.iter().copied()));
+        let (own, verdict) = (spread(seconds.iter().copied()), if met { "met" } else { "MISSED" });
         println!("{:<44} {own:<24} {:>6.1}  {verdict:<8}{other}", quantity.what(), quantity.limit());
     }
     Ok(missed)
-}
-
-fn spread(seconds: &[f64]) -> String {
-    let mut sorted = seconds.to_vec();
-    sorted.sort_by(f64::total_cmp);
-    format!("{:.2} ({:.2} to {:.2})", median(seconds), sorted[0], sorted[sorted.len() - 1])
-}
-
-fn median(seconds: &[f64]) -> f64 {
-    let mut sorted = seconds.to_vec();
-    sorted.sort_by(f64::total_cmp);
-    sorted[sorted.len() / 2]
 }

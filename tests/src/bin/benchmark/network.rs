@@ -4,6 +4,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, poll};
 use gaggle_lab::testing::kube::{SOON, pod_on};
+use gaggle_tests::figures::median;
 use gaggle_tests::network::{client, service, tool_pod};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
@@ -57,11 +58,6 @@ fn serve_forever() -> Result<()> {
 
 fn compare(what: &str, value: f64, baseline: &str, base: f64) {
     println!("{what}: {value:.0}; {baseline}: {base:.0}; ratio {:.2}", value / base);
-}
-
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
 }
 
 fn bulk(bench: &Bench, seconds: u32) -> Result<()> {
@@ -167,7 +163,7 @@ print(time.time())\""
         delays.push(slowest);
         one.kubectl("label --overwrite pod far app=far")?.ok()?;
     }
-    println!("new endpoint in use on every node, with {SERVICES} Services: {:.2} s", median(delays));
+    println!("new endpoint in use on every node, with {SERVICES} Services: {:.2} s", median(&delays));
     Ok(())
 }
 
@@ -181,7 +177,7 @@ fn pod_start(bench: &Bench) -> Result<()> {
             three.kubectl(&format!("wait --for=condition=Ready pod/{name}"))?.ok()?;
             Ok(began.elapsed().as_secs_f64() * 1000.0)
         });
-        times.collect::<Result<_>>().map(median)
+        Ok(median(&times.collect::<Result<Vec<f64>>>()?))
     };
     let routed = start("routed")?;
     three.kill_daemon()?;

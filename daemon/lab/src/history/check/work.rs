@@ -78,7 +78,7 @@ pub(crate) fn check(evidence: &Evidence) -> Vec<Violation> {
 
 /// `0-2,5` as the indexes it stands for, as often as it names them.
 #[must_use]
-pub(crate) fn expand(ranges: &str) -> Vec<usize> {
+pub fn expand(ranges: &str) -> Vec<usize> {
     let bounds = ranges.split(',').filter(|range| !range.is_empty()).filter_map(|range| {
         let (first, last) = range.split_once('-').unwrap_or((range, range));
         Some((first.parse::<usize>().ok()?, last.parse::<usize>().ok()?))

@@ -75,14 +75,7 @@ fn run(arguments: &Arguments) -> Result<()> {
             reads::lists(&client).await?;
             reads::watchers(&client, &sides[0]).await?;
         }
-        println!("resident memory of the daemon that was asked: {:.0} MiB", resident_mib(desktop)?);
+        println!("resident memory of the daemon that was asked: {:.0} MiB", desktop.resident_mib()?);
         Ok(())
     })
-}
-
-fn resident_mib(desktop: &Desktop) -> Result<f64> {
-    let pid = desktop.daemon().pid().context("no daemon")?;
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
-    Ok(line.trim().trim_end_matches(" kB").parse::<f64>()? / 1024.0)
 }
