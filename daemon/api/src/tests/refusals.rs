@@ -2,6 +2,7 @@
 
 use super::client::Answer;
 use super::server::Server;
+use gaggle_model::table::RowObject;
 use serde_json::{Value, json};
 
 /// An object that the server has taken.
@@ -85,8 +86,9 @@ async fn an_autoscaler_says_what_it_measures_and_how_fast_it_scales() {
         spec.behavior.scaleUp.policies[0] = {type: Pods, value: 1} => periodSeconds: Invalid value: 0";
     scaler.refuses(cases).await;
     scaler.object["status"] = yaml("currentMetrics: [{resource: {current: {averageUtilization: 35}}}]");
-    let cells = gaggle_model::table::workload::autoscaler(&scaler.object, gaggle_model::now());
-    assert_eq!(cells[2], "cpu: 35%/50%, <unknown>/1k (avg) + 1 more...");
+    let kind = gaggle_model::kinds::find("autoscaling", "v2", "horizontalpodautoscalers").unwrap();
+    let table = kind.table([&scaler.object], json!({}), RowObject::None, gaggle_model::now());
+    assert_eq!(table["rows"][0]["cells"][2], "cpu: 35%/50%, <unknown>/1k (avg) + 1 more...");
 }
 
 #[tokio::test]

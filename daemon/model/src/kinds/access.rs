@@ -9,13 +9,13 @@ pub(super) static KINDS: &[Entry] = &[
         strategy: Strategy::MADE_BY_PUT,
         validate: validate::access::cluster_role,
         name: validate::path_segment,
-        ..Entry::of::<ClusterRole>(table::access::ROLE, table::access::role)
+        ..Entry::of::<ClusterRole>(table::CREATED_AT)
     },
     Entry {
         strategy: Strategy::MADE_BY_PUT,
         validate: validate::access::role,
         name: validate::path_segment,
-        ..Entry::of::<Role>(table::access::ROLE, table::access::role)
+        ..Entry::of::<Role>(table::CREATED_AT)
     },
     Entry {
         strategy: Strategy::MADE_BY_PUT,
@@ -23,7 +23,7 @@ pub(super) static KINDS: &[Entry] = &[
         validate: validate::access::cluster_binding,
         validate_update: validate::access::binding_update,
         name: validate::path_segment,
-        ..Entry::of::<ClusterRoleBinding>(table::access::BINDING, table::access::binding)
+        ..Entry::of::<ClusterRoleBinding>(table::access::BINDING)
     },
     Entry {
         strategy: Strategy::MADE_BY_PUT,
@@ -31,6 +31,6 @@ pub(super) static KINDS: &[Entry] = &[
         validate: validate::access::binding,
         validate_update: validate::access::binding_update,
         name: validate::path_segment,
-        ..Entry::of::<RoleBinding>(table::access::BINDING, table::access::binding)
+        ..Entry::of::<RoleBinding>(table::access::BINDING)
     },
 ];

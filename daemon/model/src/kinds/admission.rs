@@ -23,14 +23,14 @@ pub(super) static KINDS: &[Entry] = &[
         strategy: WEBHOOKS,
         default: defaults::admission::mutating_webhooks,
         validate: validate::admission::webhooks,
-        ..Entry::of::<MutatingWebhookConfiguration>(table::admission::WEBHOOKS, table::admission::webhooks)
+        ..Entry::of::<MutatingWebhookConfiguration>(table::admission::WEBHOOKS)
     },
     Entry {
         categories: &["api-extensions"],
         strategy: WEBHOOKS,
         default: defaults::admission::webhooks,
         validate: validate::admission::webhooks,
-        ..Entry::of::<ValidatingWebhookConfiguration>(table::admission::WEBHOOKS, table::admission::webhooks)
+        ..Entry::of::<ValidatingWebhookConfiguration>(table::admission::WEBHOOKS)
     },
     Entry {
         categories: &["api-extensions"],
@@ -39,13 +39,13 @@ pub(super) static KINDS: &[Entry] = &[
         begin: |policy: &mut Value| set(policy, "status", json!({})),
         default: defaults::admission::policy,
         validate: validate::admission::policy,
-        ..Entry::of::<ValidatingAdmissionPolicy>(table::admission::POLICY, table::admission::policy)
+        ..Entry::of::<ValidatingAdmissionPolicy>(table::admission::POLICY)
     },
     Entry {
         categories: &["api-extensions"],
         strategy: POLICIES,
         default: defaults::admission::binding,
         validate: validate::admission::binding,
-        ..Entry::of::<ValidatingAdmissionPolicyBinding>(table::admission::BINDING, table::admission::binding)
+        ..Entry::of::<ValidatingAdmissionPolicyBinding>(table::admission::BINDING)
     },
 ];

@@ -11,10 +11,7 @@ pub(super) static KINDS: &[Entry] = &[
         keeping: Keeping::Ordered,
         validate: validate::workload::controller_revision,
         validate_update: validate::workload::controller_revision_update,
-        ..Entry::of::<ControllerRevision>(
-            table::workload::CONTROLLER_REVISION,
-            table::workload::controller_revision,
-        )
+        ..Entry::of::<ControllerRevision>(table::workload::CONTROLLER_REVISION)
     },
     Entry {
         short_names: &["ds"],
@@ -25,7 +22,7 @@ pub(super) static KINDS: &[Entry] = &[
         default: defaults::daemon_set,
         validate: validate::workload::daemon_set,
         validate_update: validate::workload::immutable_selector,
-        ..Entry::of::<DaemonSet>(table::workload::DAEMON_SET, table::workload::daemon_set)
+        ..Entry::of::<DaemonSet>(table::workload::DAEMON_SET)
     },
     Entry {
         short_names: &["deploy"],
@@ -36,7 +33,7 @@ pub(super) static KINDS: &[Entry] = &[
         default: defaults::deployment,
         validate: validate::workload::deployment,
         validate_update: validate::workload::immutable_selector,
-        ..Entry::of::<Deployment>(table::workload::DEPLOYMENT, table::workload::deployment)
+        ..Entry::of::<Deployment>(table::workload::DEPLOYMENT)
     },
     Entry {
         short_names: &["rs"],
@@ -48,7 +45,7 @@ pub(super) static KINDS: &[Entry] = &[
         default: defaults::replica_set,
         validate: validate::workload::replica_set,
         validate_update: validate::workload::immutable_selector,
-        ..Entry::of::<ReplicaSet>(table::workload::REPLICA_SET, table::workload::replica_set)
+        ..Entry::of::<ReplicaSet>(table::workload::REPLICA_SET)
     },
     Entry {
         short_names: &["sts"],
@@ -59,7 +56,7 @@ pub(super) static KINDS: &[Entry] = &[
         default: defaults::stateful_set,
         validate: validate::workload::stateful_set,
         validate_update: validate::workload::stateful_set_update,
-        ..Entry::of::<StatefulSet>(table::workload::STATEFUL_SET, table::workload::stateful_set)
+        ..Entry::of::<StatefulSet>(table::workload::STATEFUL_SET)
     },
 ];
 

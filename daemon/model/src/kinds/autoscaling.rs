@@ -14,7 +14,7 @@ pub(super) static KINDS: &[Entry] = &[Entry {
     begin: |scaler: &mut Value| set(scaler, "status", json!({"currentMetrics": null, "desiredReplicas": 0})),
     default: defaults::autoscaler,
     validate: validate::autoscaler::autoscaler,
-    ..Entry::of::<v2::HorizontalPodAutoscaler>(table::workload::AUTOSCALER, table::workload::autoscaler)
+    ..Entry::of::<v2::HorizontalPodAutoscaler>(table::workload::AUTOSCALER)
 }];
 
 pub(super) static TWINS: &[Twin] = &[Twin {
@@ -26,7 +26,7 @@ pub(super) static TWINS: &[Twin] = &[Twin {
         begin: autoscaling_v1::begin,
         default: autoscaling_v1::default,
         validate: autoscaling_v1::validate,
-        ..Entry::of::<v1::HorizontalPodAutoscaler>(table::workload::AUTOSCALER, table::workload::autoscaler)
+        ..Entry::of::<v1::HorizontalPodAutoscaler>(table::workload::AUTOSCALER)
     },
     kept_in: "autoscaling",
     shown: autoscaling_v1::to_v1,

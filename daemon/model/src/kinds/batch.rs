@@ -24,7 +24,7 @@ pub(super) static KINDS: &[Entry] = &[
         default: defaults::job,
         validate: validate::workload::job,
         validate_update: validate::workload::job_update,
-        ..Entry::of::<Job>(table::workload::JOB, table::workload::job)
+        ..Entry::of::<Job>(table::workload::JOB)
     },
     Entry {
         short_names: &["cj"],
@@ -34,6 +34,6 @@ pub(super) static KINDS: &[Entry] = &[
         begin: |cron_job: &mut Value| set(cron_job, "status", json!({})),
         default: defaults::cron_job,
         validate: validate::workload::cron_job,
-        ..Entry::of::<CronJob>(table::workload::CRON_JOB, table::workload::cron_job)
+        ..Entry::of::<CronJob>(table::workload::CRON_JOB)
     },
 ];

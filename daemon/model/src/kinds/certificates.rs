@@ -23,5 +23,5 @@ pub(super) static KINDS: &[Entry] = &[Entry {
     begin: |request: &mut Value| set(request, "status", json!({})),
     validate: validate::certificates::request,
     name: validate::path_segment,
-    ..Entry::of::<CertificateSigningRequest>(table::certificates::REQUEST, table::certificates::request)
+    ..Entry::of::<CertificateSigningRequest>(table::certificates::REQUEST)
 }];

@@ -16,28 +16,28 @@ pub(super) static KINDS: &[Entry] = &[
         short_names: &["cm"],
         validate: validate::core::config_map,
         validate_update: validate::core::immutable_data,
-        ..Entry::of::<ConfigMap>(table::core::CONFIG_MAP, table::core::config_map)
+        ..Entry::of::<ConfigMap>(table::core::CONFIG_MAP)
     },
     Entry {
         short_names: &["ep"],
         strategy: Strategy::MADE_BY_PUT,
         default: defaults::network::endpoints,
         validate: validate::endpoints::endpoints,
-        ..Entry::of::<Endpoints>(table::network::ENDPOINTS, table::network::endpoints)
+        ..Entry::of::<Endpoints>(table::network::ENDPOINTS)
     },
     Entry {
         short_names: &["ev"],
         keeping: Keeping::Ordered,
         strategy: Strategy::MADE_BY_PUT,
         fields: field::EVENT,
-        ..Entry::of::<Event>(table::core::EVENT, table::core::event)
+        ..Entry::of::<Event>(table::core::EVENT)
     },
     Entry {
         short_names: &["limits"],
         strategy: Strategy::MADE_BY_PUT,
         default: defaults::policy::limit_range,
         validate: validate::policy::limit_range,
-        ..Entry::of::<LimitRange>(table::policy::LIMIT_RANGE, table::policy::limit_range)
+        ..Entry::of::<LimitRange>(table::CREATED_AT)
     },
     Entry {
         short_names: &["ns"],
@@ -48,7 +48,7 @@ pub(super) static KINDS: &[Entry] = &[
         default: defaults::namespace,
         validate: validate::core::namespace,
         name: validate::label,
-        ..Entry::of::<Namespace>(table::core::NAMESPACE, table::core::namespace)
+        ..Entry::of::<Namespace>(table::core::NAMESPACE)
     },
     Entry {
         short_names: &["no"],
@@ -56,7 +56,7 @@ pub(super) static KINDS: &[Entry] = &[
         subresources: &[Subresource::Status],
         fields: &[("spec.unschedulable", &["/spec/unschedulable"], "false")],
         validate: validate::core::node,
-        ..Entry::of::<Node>(table::core::NODE, table::core::node)
+        ..Entry::of::<Node>(table::core::NODE)
     },
     Entry {
         short_names: &["pv"],
@@ -66,7 +66,7 @@ pub(super) static KINDS: &[Entry] = &[
         default: defaults::storage::volume,
         validate: validate::storage::volume,
         validate_update: validate::storage::volume_update,
-        ..Entry::of::<PersistentVolume>(table::storage::VOLUME, table::storage::volume)
+        ..Entry::of::<PersistentVolume>(table::storage::VOLUME)
     },
     Entry {
         short_names: &["pvc"],
@@ -76,7 +76,7 @@ pub(super) static KINDS: &[Entry] = &[
         default: defaults::storage::claim,
         validate: validate::storage::claim,
         validate_update: validate::storage::claim_update,
-        ..Entry::of::<PersistentVolumeClaim>(table::storage::CLAIM, table::storage::claim)
+        ..Entry::of::<PersistentVolumeClaim>(table::storage::CLAIM)
     },
     Entry {
         short_names: &["po"],
@@ -98,13 +98,13 @@ pub(super) static KINDS: &[Entry] = &[
         default: defaults::pod,
         validate: validate::pod::pod,
         validate_update: validate::pod::update,
-        ..Entry::of::<Pod>(table::pod::COLUMNS, table::pod::cells)
+        ..Entry::of::<Pod>(table::pod::COLUMNS)
     },
     Entry {
         strategy: Strategy::SHOWN_DELETED,
         default: defaults::pod_template,
         validate: validate::workload::pod_template,
-        ..Entry::of::<PodTemplate>(table::workload::POD_TEMPLATE, table::workload::pod_template)
+        ..Entry::of::<PodTemplate>(table::workload::POD_TEMPLATE)
     },
     Entry {
         short_names: &["rc"],
@@ -115,10 +115,7 @@ pub(super) static KINDS: &[Entry] = &[
         begin: |rc: &mut Value| set(rc, "status", json!({"replicas": 0})),
         default: defaults::replication_controller,
         validate: validate::workload::replication_controller,
-        ..Entry::of::<ReplicationController>(
-            table::workload::REPLICA_SET,
-            table::workload::replication_controller,
-        )
+        ..Entry::of::<ReplicationController>(table::workload::REPLICATION_CONTROLLER)
     },
     Entry {
         short_names: &["quota"],
@@ -127,20 +124,20 @@ pub(super) static KINDS: &[Entry] = &[
         begin: |quota: &mut Value| set(quota, "status", json!({})),
         validate: validate::policy::resource_quota,
         validate_update: validate::policy::resource_quota_update,
-        ..Entry::of::<ResourceQuota>(table::policy::RESOURCE_QUOTA, table::policy::resource_quota)
+        ..Entry::of::<ResourceQuota>(table::policy::RESOURCE_QUOTA)
     },
     Entry {
         fields: &[("type", &["/type"], "Opaque")],
         default: defaults::secret,
         validate: validate::core::secret,
         validate_update: validate::core::immutable_data,
-        ..Entry::of::<Secret>(table::core::SECRET, table::core::secret)
+        ..Entry::of::<Secret>(table::core::SECRET)
     },
     Entry {
         short_names: &["sa"],
         strategy: Strategy::SHOWN_DELETED,
         subresources: &[Subresource::Token],
-        ..Entry::of::<ServiceAccount>(table::core::SERVICE_ACCOUNT, table::core::service_account)
+        ..Entry::of::<ServiceAccount>(table::core::SERVICE_ACCOUNT)
     },
     Entry {
         short_names: &["svc"],
@@ -153,13 +150,13 @@ pub(super) static KINDS: &[Entry] = &[
         validate: validate::service::service,
         validate_update: validate::service::service_update,
         name: validate::label_1035,
-        ..Entry::of::<Service>(table::core::SERVICE, table::core::service)
+        ..Entry::of::<Service>(table::core::SERVICE)
     },
     Entry {
         keeping: Keeping::Ordered,
         strategy: Strategy { creates_on_update: true, ..Strategy::CONDITIONAL },
         validate: validate::core::lease,
-        ..Entry::of::<Lease>(table::core::LEASE, table::core::lease)
+        ..Entry::of::<Lease>(table::core::LEASE)
     },
 ];
 
@@ -172,7 +169,7 @@ pub(super) static TWINS: &[Twin] = &[Twin {
         fields: field::EVENT_V1,
         validate: events_v1::validate,
         validate_update: events_v1::validate_update,
-        ..Entry::of::<events::v1::Event>(table::core::EVENT, table::core::event)
+        ..Entry::of::<events::v1::Event>(table::core::EVENT)
     },
     kept_in: "",
     shown: events_v1::to_events,

@@ -25,7 +25,7 @@ pub(super) static KINDS: &[Entry] = &[
         default: defaults::extensions::definition,
         validate: crate::definition::validate::definition,
         validate_update: crate::definition::validate::definition_update,
-        ..Entry::of::<CustomResourceDefinition>(table::extensions::DEFINITION, table::extensions::definition)
+        ..Entry::of::<CustomResourceDefinition>(table::CREATED_AT)
     },
     Entry {
         categories: &["api-extensions"],
@@ -35,7 +35,7 @@ pub(super) static KINDS: &[Entry] = &[
         default: defaults::extensions::service,
         validate: validate::extensions::service,
         name: validate::path_segment,
-        ..Entry::of::<APIService>(table::extensions::SERVICE, table::extensions::service)
+        ..Entry::of::<APIService>(table::extensions::SERVICE)
     },
 ];
 

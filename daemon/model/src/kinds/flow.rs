@@ -14,7 +14,7 @@ pub(super) static KINDS: &[Entry] = &[
         begin: |schema: &mut Value| set(schema, "status", json!({})),
         default: defaults::flow::schema,
         validate: validate::flow::schema,
-        ..Entry::of::<FlowSchema>(table::flow::SCHEMA, table::flow::schema)
+        ..Entry::of::<FlowSchema>(table::flow::SCHEMA)
     },
     Entry {
         strategy: Strategy::USUAL.counting("spec"),
@@ -22,6 +22,6 @@ pub(super) static KINDS: &[Entry] = &[
         begin: |level: &mut Value| set(level, "status", json!({})),
         default: defaults::flow::level,
         validate: validate::flow::level,
-        ..Entry::of::<PriorityLevelConfiguration>(table::flow::LEVEL, table::flow::level)
+        ..Entry::of::<PriorityLevelConfiguration>(table::flow::LEVEL)
     },
 ];

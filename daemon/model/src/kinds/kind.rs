@@ -208,7 +208,7 @@ impl Kind {
 
     pub(crate) fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {
         match self.by() {
-            Ok(entry) => (entry.cells)(object, now),
+            Ok(entry) => table::cells(entry.columns, object, now),
             Err(version) => version.cells(&version.shown(self, object), now),
         }
     }

@@ -33,7 +33,6 @@ pub use strategy::{Propagation, Strategy};
 use super::schema::{Describe, describe};
 use super::table::Column;
 use super::validate::{self, Problems};
-use k8s_openapi::jiff::Timestamp;
 use k8s_openapi::schemars::JsonSchema;
 use k8s_openapi::{ClusterResourceScope, NamespaceResourceScope, Resource};
 use serde::Serialize;
@@ -117,8 +116,6 @@ pub(crate) struct Entry {
     /// What field selectors may name beside name and namespace.
     pub fields: &'static [Selectable],
     pub columns: &'static [Column],
-    /// The cells of one table row, one for each column.
-    pub cells: fn(&Value, Timestamp) -> Vec<Value>,
     /// Fills what a new object starts with (status, generated parts); its metadata is complete by then.
     pub begin: fn(&mut Value),
     /// Fills fields that were left out, as Kubernetes does when it reads an object.
@@ -149,7 +146,7 @@ impl TypeScope for ClusterResourceScope {
 
 impl Entry {
     /// The entry of a type with its table, and no defaults, checks or subresources.
-    const fn of<T>(columns: &'static [Column], cells: fn(&Value, Timestamp) -> Vec<Value>) -> Self
+    const fn of<T>(columns: &'static [Column]) -> Self
     where
         T: Resource<Scope: TypeScope> + JsonSchema + Serialize + DeserializeOwned,
     {
@@ -166,7 +163,6 @@ impl Entry {
             subresources: &[],
             fields: &[],
             columns,
-            cells,
             begin: |_| {},
             default: |_| {},
             validate: |_, _| {},

@@ -13,7 +13,7 @@ pub(super) static KINDS: &[Entry] = &[
         default: defaults::network::ingress_class,
         validate: validate::ingress::class,
         validate_update: validate::ingress::class_update,
-        ..Entry::of::<IngressClass>(table::network::INGRESS_CLASS, table::network::ingress_class)
+        ..Entry::of::<IngressClass>(table::network::INGRESS_CLASS)
     },
     Entry {
         short_names: &["ing"],
@@ -21,20 +21,20 @@ pub(super) static KINDS: &[Entry] = &[
         subresources: &[Subresource::Status],
         begin: |ingress: &mut Value| set(ingress, "status", json!({"loadBalancer": {}})),
         validate: validate::ingress::ingress,
-        ..Entry::of::<Ingress>(table::network::INGRESS, table::network::ingress)
+        ..Entry::of::<Ingress>(table::network::INGRESS)
     },
     Entry {
         short_names: &["netpol"],
         strategy: Strategy::USUAL.counting("spec"),
         default: defaults::network::policy,
         validate: validate::network_policy::policy,
-        ..Entry::of::<NetworkPolicy>(table::network::POLICY, table::network::policy)
+        ..Entry::of::<NetworkPolicy>(table::network::POLICY)
     },
     Entry {
         keeping: Keeping::Ordered,
         default: defaults::network::slice,
         validate: validate::endpoints::slice,
         validate_update: validate::endpoints::slice_update,
-        ..Entry::of::<EndpointSlice>(table::network::SLICE, table::network::slice)
+        ..Entry::of::<EndpointSlice>(table::network::SLICE)
     },
 ];

@@ -14,13 +14,13 @@ pub(super) static KINDS: &[Entry] = &[
         subresources: &[Subresource::Status],
         begin: |budget: &mut Value| set(budget, "status", validate::policy::nothing_counted()),
         validate: validate::policy::disruption_budget,
-        ..Entry::of::<PodDisruptionBudget>(table::policy::DISRUPTION_BUDGET, table::policy::disruption_budget)
+        ..Entry::of::<PodDisruptionBudget>(table::policy::DISRUPTION_BUDGET)
     },
     Entry {
         short_names: &["pc"],
         default: defaults::policy::priority_class,
         validate: validate::policy::priority_class,
         validate_update: validate::policy::priority_class_update,
-        ..Entry::of::<PriorityClass>(table::policy::PRIORITY_CLASS, table::policy::priority_class)
+        ..Entry::of::<PriorityClass>(table::policy::PRIORITY_CLASS)
     },
 ];

@@ -17,21 +17,21 @@ pub(super) static KINDS: &[Entry] = &[
         default: defaults::storage::class,
         validate: validate::storage::class,
         validate_update: validate::storage::class_update,
-        ..Entry::of::<StorageClass>(table::storage::CLASS, table::storage::class)
+        ..Entry::of::<StorageClass>(table::storage::CLASS)
     },
     Entry {
         strategy: CSI.counting("spec"),
         default: defaults::storage::driver,
         validate: validate::storage::driver,
         validate_update: validate::storage::driver_update,
-        ..Entry::of::<CSIDriver>(table::storage::DRIVER, table::storage::driver)
+        ..Entry::of::<CSIDriver>(table::storage::DRIVER)
     },
     Entry {
         keeping: Keeping::Ordered,
         strategy: CSI,
         validate: validate::storage::node,
         validate_update: validate::storage::node_update,
-        ..Entry::of::<CSINode>(table::storage::NODE, table::storage::node)
+        ..Entry::of::<CSINode>(table::storage::NODE)
     },
     Entry {
         keeping: Keeping::Ordered,
@@ -40,19 +40,19 @@ pub(super) static KINDS: &[Entry] = &[
         begin: |attachment: &mut Value| set(attachment, "status", json!({"attached": false})),
         validate: validate::storage::attachment,
         validate_update: validate::storage::attachment_update,
-        ..Entry::of::<VolumeAttachment>(table::storage::ATTACHMENT, table::storage::attachment)
+        ..Entry::of::<VolumeAttachment>(table::storage::ATTACHMENT)
     },
     Entry {
         keeping: Keeping::Ordered,
         strategy: CSI,
         validate: validate::storage::capacity,
         validate_update: validate::storage::capacity_update,
-        ..Entry::of::<CSIStorageCapacity>(table::storage::CAPACITY, table::storage::capacity)
+        ..Entry::of::<CSIStorageCapacity>(table::storage::CAPACITY)
     },
     Entry {
         strategy: Strategy { creates_on_update: true, ..Strategy::CONDITIONAL },
         validate: validate::storage::runtime_class,
         validate_update: validate::storage::runtime_class_update,
-        ..Entry::of::<RuntimeClass>(table::storage::RUNTIME_CLASS, table::storage::runtime_class)
+        ..Entry::of::<RuntimeClass>(table::storage::RUNTIME_CLASS)
     },
 ];

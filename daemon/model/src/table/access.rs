@@ -1,35 +1,28 @@
 //! Roles and their bindings.
 
-use super::{Column, age, column, name, name_column, wide};
+use super::Cell::Of;
+use super::{AGE, Column, NAME, column, wide};
 use crate::value::{items, text};
-use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-pub(crate) const ROLE: &[Column] = &[name_column(), column("Created At")];
+pub(crate) const BINDING: &[Column] = &[
+    NAME,
+    column("Role", Of(role)),
+    AGE,
+    wide("Users", Of(|binding| subjects(binding, "User"))),
+    wide("Groups", Of(|binding| subjects(binding, "Group"))),
+    wide("ServiceAccounts", Of(|binding| subjects(binding, "ServiceAccount"))),
+];
 
-pub(crate) fn role(object: &Value, _: Timestamp) -> Vec<Value> {
-    vec![name(object), text(object, "/metadata/creationTimestamp").into()]
+fn role(binding: &Value) -> Value {
+    format!("{}/{}", text(binding, "/roleRef/kind"), text(binding, "/roleRef/name")).into()
 }
 
-pub(crate) const BINDING: &[Column] =
-    &[name_column(), column("Role"), column("Age"), wide("Users"), wide("Groups"), wide("ServiceAccounts")];
-
-pub(crate) fn binding(object: &Value, now: Timestamp) -> Vec<Value> {
-    let role = format!("{}/{}", text(object, "/roleRef/kind"), text(object, "/roleRef/name"));
-    let subjects = |kind: &str| {
-        let of_kind = items(object, "/subjects").iter().filter(|subject| text(subject, "/kind") == kind);
-        let names = of_kind.map(|subject| match text(subject, "/namespace") {
-            "" => text(subject, "/name").to_owned(),
-            namespace => format!("{namespace}/{}", text(subject, "/name")),
-        });
-        Value::from(names.collect::<Vec<_>>().join(", "))
-    };
-    vec![
-        name(object),
-        role.into(),
-        age(object, now),
-        subjects("User"),
-        subjects("Group"),
-        subjects("ServiceAccount"),
-    ]
+fn subjects(binding: &Value, kind: &str) -> Value {
+    let of_kind = items(binding, "/subjects").iter().filter(|subject| text(subject, "/kind") == kind);
+    let names = of_kind.map(|subject| match text(subject, "/namespace") {
+        "" => text(subject, "/name").to_owned(),
+        namespace => format!("{namespace}/{}", text(subject, "/name")),
+    });
+    names.collect::<Vec<_>>().join(", ").into()
 }

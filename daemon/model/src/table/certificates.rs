@@ -1,36 +1,29 @@
 //! CertificateSigningRequests.
 
+use super::Cell::{Of, Text, TextOr};
 use super::duration::human;
-use super::{Column, age, column, name, name_column, or_none};
+use super::{AGE, Column, NAME, column};
 use crate::value::{int, items, text};
-use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
 pub(crate) const REQUEST: &[Column] = &[
-    name_column(),
-    column("Age"),
-    column("SignerName"),
-    column("Requestor"),
-    column("RequestedDuration"),
-    column("Condition"),
+    NAME,
+    AGE,
+    column("SignerName", TextOr("/spec/signerName", "<none>")),
+    column("Requestor", Text("/spec/username")),
+    column("RequestedDuration", Of(requested_duration)),
+    column("Condition", Of(condition)),
 ];
 
-pub(crate) fn request(object: &Value, now: Timestamp) -> Vec<Value> {
-    vec![
-        name(object),
-        age(object, now),
-        or_none(text(object, "/spec/signerName")),
-        text(object, "/spec/username").into(),
-        int(object, "/spec/expirationSeconds").map_or("<none>".into(), |seconds| human(seconds).into()),
-        condition(object).into(),
-    ]
+fn requested_duration(object: &Value) -> Value {
+    int(object, "/spec/expirationSeconds").map_or("<none>".into(), |seconds| human(seconds).into())
 }
 
 /// What has become of the request: a denial counts more than an approval.
-fn condition(object: &Value) -> String {
+fn condition(object: &Value) -> Value {
     let is = |kind: &str| items(object, "/status/conditions").iter().any(|one| text(one, "/type") == kind);
     let decided = ["Denied", "Approved"].into_iter().find(|kind| is(kind)).unwrap_or("Pending");
     let failed = if is("Failed") { ",Failed" } else { "" };
     let issued = if text(object, "/status/certificate").is_empty() { "" } else { ",Issued" };
-    format!("{decided}{failed}{issued}")
+    format!("{decided}{failed}{issued}").into()
 }

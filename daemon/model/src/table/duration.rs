@@ -43,7 +43,3 @@ pub(crate) fn since_text(time: &str, now: Timestamp) -> String {
         Err(_) => "<unknown>".into(),
     }
 }
-
-pub(crate) fn age(object: &Value, now: Timestamp) -> Value {
-    since(object, "/metadata/creationTimestamp", now).into()
-}

@@ -1,53 +1,35 @@
 //! FlowSchemas and PriorityLevelConfigurations.
 
-use super::{Column, age, column, name, name_column, or_none};
-use crate::value::{items, text};
-use k8s_openapi::jiff::Timestamp;
+use super::Cell::{Of, Text, TextOr};
+use super::{AGE, Column, NAME, column, condition};
+use crate::value::text;
 use serde_json::Value;
 
 pub(crate) const SCHEMA: &[Column] = &[
-    name_column(),
-    column("PriorityLevel"),
-    column("MatchingPrecedence"),
-    column("DistinguisherMethod"),
-    column("Age"),
-    column("MissingPL"),
+    NAME,
+    column("PriorityLevel", Text("/spec/priorityLevelConfiguration/name")),
+    column("MatchingPrecedence", Of(|schema| or_nothing(schema, "/spec/matchingPrecedence"))),
+    column("DistinguisherMethod", TextOr("/spec/distinguisherMethod/type", "<none>")),
+    AGE,
+    column("MissingPL", Of(dangling)),
 ];
 
-pub(crate) fn schema(object: &Value, now: Timestamp) -> Vec<Value> {
-    let conditions = items(object, "/status/conditions");
-    let dangling = conditions.iter().find(|condition| text(condition, "/type") == "Dangling");
-    vec![
-        name(object),
-        text(object, "/spec/priorityLevelConfiguration/name").into(),
-        or_nothing(object, "/spec/matchingPrecedence"),
-        or_none(text(object, "/spec/distinguisherMethod/type")),
-        age(object, now),
-        dangling.map_or("?", |condition| text(condition, "/status")).into(),
-    ]
+fn dangling(schema: &Value) -> Value {
+    condition(schema, "Dangling").map_or("?", |found| text(found, "/status")).into()
 }
 
 pub(crate) const LEVEL: &[Column] = &[
-    name_column(),
-    column("Type"),
-    column("NominalConcurrencyShares"),
-    column("Queues"),
-    column("HandSize"),
-    column("QueueLengthLimit"),
-    column("Age"),
+    NAME,
+    column("Type", Text("/spec/type")),
+    column("NominalConcurrencyShares", Of(|it| or_nothing(it, "/spec/limited/nominalConcurrencyShares"))),
+    column("Queues", Of(|level| queuing(level, "queues"))),
+    column("HandSize", Of(|level| queuing(level, "handSize"))),
+    column("QueueLengthLimit", Of(|level| queuing(level, "queueLengthLimit"))),
+    AGE,
 ];
 
-pub(crate) fn level(object: &Value, now: Timestamp) -> Vec<Value> {
-    let queuing = |field: &str| or_nothing(object, &format!("/spec/limited/limitResponse/queuing/{field}"));
-    vec![
-        name(object),
-        text(object, "/spec/type").into(),
-        or_nothing(object, "/spec/limited/nominalConcurrencyShares"),
-        queuing("queues"),
-        queuing("handSize"),
-        queuing("queueLengthLimit"),
-        age(object, now),
-    ]
+fn queuing(level: &Value, field: &str) -> Value {
+    or_nothing(level, &format!("/spec/limited/limitResponse/queuing/{field}"))
 }
 
 /// The number there, in words where there is none.

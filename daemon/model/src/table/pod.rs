@@ -1,49 +1,43 @@
 //! Pods, whose STATUS column tells the most important of many states.
 
-use super::{Column, age, column, duration, name, name_column, or_none, wide};
+use super::Cell::{At, Of, TextOr};
+use super::{AGE, Column, NAME, column, duration, wide};
 use crate::value::{int, is_set, items, text};
 use gaggle_sched::state::is_final_phase;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
 pub(crate) const COLUMNS: &[Column] = &[
-    name_column(),
-    column("Ready"),
-    column("Status"),
-    column("Restarts"),
-    column("Age"),
-    wide("IP"),
-    wide("Node"),
-    wide("Nominated Node"),
-    wide("Readiness Gates"),
+    NAME,
+    column("Ready", Of(ready)),
+    column("Status", Of(|pod| summarize(pod).status.into())),
+    column("Restarts", At(restarts)),
+    AGE,
+    wide("IP", TextOr("/status/podIP", "<none>")),
+    wide("Node", TextOr("/spec/nodeName", "<none>")),
+    wide("Nominated Node", TextOr("/status/nominatedNodeName", "<none>")),
+    wide("Readiness Gates", Of(readiness_gates)),
 ];
 
-pub(crate) fn cells(pod: &Value, now: Timestamp) -> Vec<Value> {
+fn ready(pod: &Value) -> Value {
     let summary = summarize(pod);
-    let restarts = match summary.last_restart {
-        Some(last) if summary.restarts > 0 => {
-            format!("{} ({} ago)", summary.restarts, duration::human(now.as_second() - last.as_second()))
+    format!("{}/{}", summary.ready, summary.containers).into()
+}
+
+fn restarts(pod: &Value, now: Timestamp) -> Value {
+    let Summary { restarts, last_restart, .. } = summarize(pod);
+    match last_restart {
+        Some(last) if restarts > 0 => {
+            format!("{restarts} ({} ago)", duration::human(now.as_second() - last.as_second())).into()
         }
-        _ => summary.restarts.to_string(),
-    };
+        _ => restarts.to_string().into(),
+    }
+}
+
+fn readiness_gates(pod: &Value) -> Value {
     let gates = items(pod, "/spec/readinessGates");
-    let gates = if gates.is_empty() {
-        "<none>".to_owned()
-    } else {
-        let met = gates.iter().filter(|gate| condition(pod, text(gate, "/conditionType")) == "True").count();
-        format!("{met}/{}", gates.len())
-    };
-    vec![
-        name(pod),
-        format!("{}/{}", summary.ready, summary.containers).into(),
-        summary.status.into(),
-        restarts.into(),
-        age(pod, now),
-        or_none(text(pod, "/status/podIP")),
-        or_none(text(pod, "/spec/nodeName")),
-        or_none(text(pod, "/status/nominatedNodeName")),
-        gates.into(),
-    ]
+    let met = gates.iter().filter(|gate| condition(pod, text(gate, "/conditionType")) == "True").count();
+    if gates.is_empty() { "<none>".into() } else { format!("{met}/{}", gates.len()).into() }
 }
 
 struct Summary {
@@ -55,8 +49,7 @@ struct Summary {
 }
 
 fn condition<'a>(pod: &'a Value, kind: &str) -> &'a str {
-    let found = items(pod, "/status/conditions").iter().find(|condition| text(condition, "/type") == kind);
-    found.map(|condition| text(condition, "/status")).unwrap_or_default()
+    super::condition(pod, kind).map(|found| text(found, "/status")).unwrap_or_default()
 }
 
 fn summarize(pod: &Value) -> Summary {

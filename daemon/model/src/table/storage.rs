@@ -1,165 +1,104 @@
 //! Volumes, claims and classes: of storage, and of runtimes.
 
-use super::{Column, age, column, name, name_column, number, or_none, truth, wide};
-use crate::value::{flag, items, text};
-use k8s_openapi::jiff::Timestamp;
+use super::Cell::{Len, Of, Text, TextOr};
+use super::{AGE, Column, NAME, column, number, or_none, truth, wide};
+use crate::value::{items, text};
 use serde_json::Value;
 
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 
 pub(crate) const VOLUME: &[Column] = &[
-    name_column(),
-    column("Capacity"),
-    column("Access Modes"),
-    column("Reclaim Policy"),
-    column("Status"),
-    column("Claim"),
-    column("StorageClass"),
-    column("VolumeAttributesClass"),
-    column("Reason"),
-    column("Age"),
-    wide("VolumeMode"),
+    NAME,
+    column("Capacity", Text("/spec/capacity/storage")),
+    column("Access Modes", Of(|volume| modes(volume, "/spec/accessModes").into())),
+    column("Reclaim Policy", Text("/spec/persistentVolumeReclaimPolicy")),
+    column("Status", Of(status)),
+    column("Claim", Of(claim)),
+    column("StorageClass", Text("/spec/storageClassName")),
+    column("VolumeAttributesClass", TextOr("/spec/volumeAttributesClassName", "<unset>")),
+    column("Reason", Text("/status/reason")),
+    AGE,
+    wide("VolumeMode", TextOr("/spec/volumeMode", "<unset>")),
 ];
 
-pub(crate) fn volume(object: &Value, now: Timestamp) -> Vec<Value> {
-    let claim = match text(object, "/spec/claimRef/name") {
-        "" => String::new(),
-        name => format!("{}/{name}", text(object, "/spec/claimRef/namespace")),
-    };
-    vec![
-        name(object),
-        text(object, "/spec/capacity/storage").into(),
-        modes(object, "/spec/accessModes").into(),
-        text(object, "/spec/persistentVolumeReclaimPolicy").into(),
-        status(object),
-        claim.into(),
-        text(object, "/spec/storageClassName").into(),
-        or_unset(text(object, "/spec/volumeAttributesClassName")),
-        text(object, "/status/reason").into(),
-        age(object, now),
-        or_unset(text(object, "/spec/volumeMode")),
-    ]
+fn claim(volume: &Value) -> Value {
+    match text(volume, "/spec/claimRef/name") {
+        "" => "".into(),
+        name => format!("{}/{name}", text(volume, "/spec/claimRef/namespace")).into(),
+    }
 }
 
 pub(crate) const CLAIM: &[Column] = &[
-    name_column(),
-    column("Status"),
-    column("Volume"),
-    column("Capacity"),
-    column("Access Modes"),
-    column("StorageClass"),
-    column("VolumeAttributesClass"),
-    column("Age"),
-    wide("VolumeMode"),
+    NAME,
+    column("Status", Of(status)),
+    column("Volume", Text("/spec/volumeName")),
+    column("Capacity", Of(|claim| if_bound(claim, text(claim, "/status/capacity/storage")))),
+    column("Access Modes", Of(|claim| if_bound(claim, &modes(claim, "/status/accessModes")))),
+    column("StorageClass", Text("/spec/storageClassName")),
+    column("VolumeAttributesClass", TextOr("/spec/volumeAttributesClassName", "<unset>")),
+    AGE,
+    wide("VolumeMode", TextOr("/spec/volumeMode", "<unset>")),
 ];
 
-pub(crate) fn claim(object: &Value, now: Timestamp) -> Vec<Value> {
-    // What was asked for is not what there is: that is told once there is a volume.
-    let bound = !text(object, "/spec/volumeName").is_empty();
-    let (capacity, access) = match bound {
-        true => (text(object, "/status/capacity/storage"), modes(object, "/status/accessModes")),
-        false => ("", String::new()),
-    };
-    vec![
-        name(object),
-        status(object),
-        text(object, "/spec/volumeName").into(),
-        capacity.into(),
-        access.into(),
-        text(object, "/spec/storageClassName").into(),
-        or_unset(text(object, "/spec/volumeAttributesClassName")),
-        age(object, now),
-        or_unset(text(object, "/spec/volumeMode")),
-    ]
+/// What was asked for is not what there is: that is told once there is a volume.
+fn if_bound(claim: &Value, cell: &str) -> Value {
+    Value::from(if text(claim, "/spec/volumeName").is_empty() { "" } else { cell })
 }
 
 pub(crate) const CLASS: &[Column] = &[
-    name_column(),
-    column("Provisioner"),
-    column("ReclaimPolicy"),
-    column("VolumeBindingMode"),
-    truth("AllowVolumeExpansion"),
-    column("Age"),
+    Column { cell: Of(class_name), ..NAME },
+    column("Provisioner", Text("/provisioner")),
+    column("ReclaimPolicy", Text("/reclaimPolicy")),
+    column("VolumeBindingMode", Text("/volumeBindingMode")),
+    truth("AllowVolumeExpansion", "/allowVolumeExpansion"),
+    AGE,
 ];
 
-pub(crate) fn class(object: &Value, now: Timestamp) -> Vec<Value> {
-    let annotations = object.pointer("/metadata/annotations");
-    let is_default = annotations.and_then(|all| all.get(DEFAULT_CLASS)).is_some_and(|value| value == "true");
-    let named = match is_default {
-        true => format!("{} (default)", text(object, "/metadata/name")).into(),
-        false => name(object),
-    };
-    vec![
-        named,
-        text(object, "/provisioner").into(),
-        text(object, "/reclaimPolicy").into(),
-        text(object, "/volumeBindingMode").into(),
-        flag(object, "/allowVolumeExpansion").into(),
-        age(object, now),
-    ]
+fn class_name(class: &Value) -> Value {
+    let mark = if class["metadata"]["annotations"][DEFAULT_CLASS] == "true" { " (default)" } else { "" };
+    format!("{}{mark}", text(class, "/metadata/name")).into()
 }
 
 pub(crate) const DRIVER: &[Column] = &[
-    name_column(),
-    truth("AttachRequired"),
-    truth("PodInfoOnMount"),
-    truth("StorageCapacity"),
-    column("TokenRequests"),
-    truth("RequiresRepublish"),
-    column("Modes"),
-    column("Age"),
+    NAME,
+    truth("AttachRequired", "/spec/attachRequired"),
+    truth("PodInfoOnMount", "/spec/podInfoOnMount"),
+    truth("StorageCapacity", "/spec/storageCapacity"),
+    column("TokenRequests", Of(audiences)),
+    truth("RequiresRepublish", "/spec/requiresRepublish"),
+    column("Modes", Of(lifecycle_modes)),
+    AGE,
 ];
 
-pub(crate) fn driver(object: &Value, now: Timestamp) -> Vec<Value> {
-    let audiences = items(object, "/spec/tokenRequests").iter().map(|request| text(request, "/audience"));
-    let modes = items(object, "/spec/volumeLifecycleModes").iter().filter_map(Value::as_str);
-    let audiences = match audiences.len() {
-        0 => "<unset>".to_owned(),
-        _ => audiences.collect::<Vec<_>>().join(","),
-    };
-    vec![
-        name(object),
-        flag(object, "/spec/attachRequired").into(),
-        flag(object, "/spec/podInfoOnMount").into(),
-        flag(object, "/spec/storageCapacity").into(),
-        audiences.into(),
-        flag(object, "/spec/requiresRepublish").into(),
-        or_none(&modes.collect::<Vec<_>>().join(",")),
-        age(object, now),
-    ]
+fn audiences(driver: &Value) -> Value {
+    let requests = items(driver, "/spec/tokenRequests").iter();
+    let audiences: Vec<&str> = requests.map(|request| text(request, "/audience")).collect();
+    if audiences.is_empty() { "<unset>".into() } else { audiences.join(",").into() }
 }
 
-pub(crate) const NODE: &[Column] = &[name_column(), number("Drivers"), column("Age")];
-
-pub(crate) fn node(object: &Value, now: Timestamp) -> Vec<Value> {
-    vec![name(object), items(object, "/spec/drivers").len().into(), age(object, now)]
+fn lifecycle_modes(driver: &Value) -> Value {
+    let modes = items(driver, "/spec/volumeLifecycleModes").iter().filter_map(Value::as_str);
+    or_none(&modes.collect::<Vec<_>>().join(","))
 }
 
-pub(crate) const ATTACHMENT: &[Column] =
-    &[name_column(), column("Attacher"), column("PV"), column("Node"), truth("Attached"), column("Age")];
+pub(crate) const NODE: &[Column] = &[NAME, number("Drivers", Len("/spec/drivers")), AGE];
 
-pub(crate) fn attachment(object: &Value, now: Timestamp) -> Vec<Value> {
-    vec![
-        name(object),
-        text(object, "/spec/attacher").into(),
-        text(object, "/spec/source/persistentVolumeName").into(),
-        text(object, "/spec/nodeName").into(),
-        flag(object, "/status/attached").into(),
-        age(object, now),
-    ]
-}
+pub(crate) const ATTACHMENT: &[Column] = &[
+    NAME,
+    column("Attacher", Text("/spec/attacher")),
+    column("PV", Text("/spec/source/persistentVolumeName")),
+    column("Node", Text("/spec/nodeName")),
+    truth("Attached", "/status/attached"),
+    AGE,
+];
 
-pub(crate) const CAPACITY: &[Column] = &[name_column(), column("StorageClassName"), column("Capacity")];
+pub(crate) const CAPACITY: &[Column] = &[
+    NAME,
+    column("StorageClassName", Text("/storageClassName")),
+    column("Capacity", TextOr("/capacity", "<unset>")),
+];
 
-pub(crate) fn capacity(object: &Value, _: Timestamp) -> Vec<Value> {
-    vec![name(object), text(object, "/storageClassName").into(), or_unset(text(object, "/capacity"))]
-}
-
-pub(crate) const RUNTIME_CLASS: &[Column] = &[name_column(), column("Handler"), column("Age")];
-
-pub(crate) fn runtime_class(object: &Value, now: Timestamp) -> Vec<Value> {
-    vec![name(object), text(object, "/handler").into(), age(object, now)]
-}
+pub(crate) const RUNTIME_CLASS: &[Column] = &[NAME, column("Handler", Text("/handler")), AGE];
 
 fn status(object: &Value) -> Value {
     match crate::value::is_set(object, "/metadata/deletionTimestamp") {
@@ -179,8 +118,4 @@ fn modes(object: &Value, pointer: &str) -> String {
     ];
     let there = short.iter().filter(|(mode, _)| given.iter().any(|one| one == mode));
     there.map(|(_, short)| *short).collect::<Vec<_>>().join(",")
-}
-
-fn or_unset(text: &str) -> Value {
-    if text.is_empty() { "<unset>".into() } else { text.into() }
 }

@@ -12,7 +12,7 @@ fn pod_row(status: Value) -> (String, String, String) {
         "spec": {"containers": [{"name": "a"}], "initContainers": [{"name": "i"}]},
         "status": status,
     });
-    let cells = pod::cells(&pod, now());
+    let cells = cells(pod::COLUMNS, &pod, now());
     let cell = |i: usize| cells[i].as_str().unwrap().to_owned();
     (cell(1), cell(2), cell(3))
 }
@@ -46,7 +46,7 @@ fn pod_status_names_what_matters() {
 fn a_pod_that_is_deleted_is_terminating() {
     let pod = json!({"metadata": {"name": "p", "deletionTimestamp": "2030-01-01T00:00:00Z"},
         "spec": {"containers": [{"name": "a"}]}, "status": {"phase": "Running"}});
-    assert_eq!(pod::cells(&pod, now())[2], "Terminating");
+    assert_eq!(cells(pod::COLUMNS, &pod, now())[2], "Terminating");
 }
 
 #[test]

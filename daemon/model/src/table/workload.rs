@@ -1,92 +1,77 @@
 //! Deployments, ReplicaSets, StatefulSets, DaemonSets, Jobs and CronJobs.
 
-use super::{Column, age, column, duration, labels, name, name_column, number, selector, since, wide};
+use super::Cell::{At, Each, Int, Labels, Len, Of, Selector, Text, TextOr};
+use super::{AGE, Column, NAME, column, condition, duration, number, or_none, since, wide};
 use crate::validate::autoscaler::SOURCES;
 use crate::value::{flag, int, is_set, items, text};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
+const CONTAINERS: Column = wide("Containers", Each("/spec/template/spec/containers", "/name"));
+const IMAGES: Column = wide("Images", Each("/spec/template/spec/containers", "/image"));
+const SELECTOR: Column = wide("Selector", Selector("/spec/selector"));
+
 pub(crate) const DEPLOYMENT: &[Column] = &[
-    name_column(),
-    column("Ready"),
-    number("Up-to-date"),
-    number("Available"),
-    column("Age"),
-    wide("Containers"),
-    wide("Images"),
-    wide("Selector"),
+    NAME,
+    column("Ready", Of(ready)),
+    number("Up-to-date", Int("/status/updatedReplicas")),
+    number("Available", Int("/status/availableReplicas")),
+    AGE,
+    CONTAINERS,
+    IMAGES,
+    SELECTOR,
 ];
 
-pub(crate) fn deployment(object: &Value, now: Timestamp) -> Vec<Value> {
-    let count = |field: &str| int(object, &format!("/status/{field}")).unwrap_or(0);
-    let wanted = int(object, "/spec/replicas").unwrap_or(0);
-    let mut cells = vec![
-        name(object),
-        format!("{}/{wanted}", count("readyReplicas")).into(),
-        count("updatedReplicas").into(),
-        count("availableReplicas").into(),
-        age(object, now),
-    ];
-    cells.extend(template(object, "/spec/template/spec"));
-    cells.push(selector(object, "/spec/selector").into());
-    cells
+fn ready(object: &Value) -> Value {
+    let count = |pointer: &str| int(object, pointer).unwrap_or(0);
+    format!("{}/{}", count("/status/readyReplicas"), count("/spec/replicas")).into()
 }
 
-pub(crate) const REPLICA_SET: &[Column] = &[
-    name_column(),
-    number("Desired"),
-    number("Current"),
-    number("Ready"),
-    column("Age"),
-    wide("Containers"),
-    wide("Images"),
-    wide("Selector"),
+pub(crate) const REPLICA_SET: &[Column] = &replicas(SELECTOR);
+
+/// A ReplicationController's columns are a ReplicaSet's, but its selector is a map of labels.
+pub(crate) const REPLICATION_CONTROLLER: &[Column] = &replicas(wide("Selector", Labels("/spec/selector")));
+
+const fn replicas(selector: Column) -> [Column; 8] {
+    [
+        NAME,
+        number("Desired", Int("/spec/replicas")),
+        number("Current", Int("/status/replicas")),
+        number("Ready", Int("/status/readyReplicas")),
+        AGE,
+        CONTAINERS,
+        IMAGES,
+        selector,
+    ]
+}
+
+pub(crate) const POD_TEMPLATE: &[Column] = &[
+    NAME,
+    column("Containers", Each("/template/spec/containers", "/name")),
+    column("Images", Each("/template/spec/containers", "/image")),
+    column("Pod Labels", Labels("/template/metadata/labels")),
 ];
-
-pub(crate) fn replica_set(object: &Value, now: Timestamp) -> Vec<Value> {
-    let mut cells = vec![
-        name(object),
-        int(object, "/spec/replicas").unwrap_or(0).into(),
-        int(object, "/status/replicas").unwrap_or(0).into(),
-        int(object, "/status/readyReplicas").unwrap_or(0).into(),
-        age(object, now),
-    ];
-    cells.extend(template(object, "/spec/template/spec"));
-    cells.push(selector(object, "/spec/selector").into());
-    cells
-}
-
-/// A ReplicationController's columns are a ReplicaSet's.
-pub(crate) fn replication_controller(object: &Value, now: Timestamp) -> Vec<Value> {
-    let mut cells = replica_set(object, now);
-    if let Some(selected) = cells.last_mut() {
-        *selected = labels(object, "/spec/selector").into();
-    }
-    cells
-}
-
-pub(crate) const POD_TEMPLATE: &[Column] =
-    &[name_column(), column("Containers"), column("Images"), column("Pod Labels")];
-
-pub(crate) fn pod_template(object: &Value, _: Timestamp) -> Vec<Value> {
-    let [names, images] = template(object, "/template/spec");
-    vec![name(object), names, images, labels(object, "/template/metadata/labels").into()]
-}
 
 pub(crate) const AUTOSCALER: &[Column] = &[
-    name_column(),
-    column("Reference"),
-    column("Targets"),
-    column("MinPods"),
-    number("MaxPods"),
-    number("Replicas"),
-    column("Age"),
+    NAME,
+    column("Reference", Of(reference)),
+    column("Targets", Of(targets)),
+    column("MinPods", Of(min_pods)),
+    number("MaxPods", Int("/spec/maxReplicas")),
+    number("Replicas", Int("/status/currentReplicas")),
+    AGE,
 ];
 
-/// The table cells of a HorizontalPodAutoscaler.
-pub fn autoscaler(object: &Value, now: Timestamp) -> Vec<Value> {
-    let about = |field: &str| text(object, &format!("/spec/scaleTargetRef/{field}")).to_owned();
-    let count = |pointer: &str| int(object, pointer).map(|count| count.to_string());
+fn reference(scaler: &Value) -> Value {
+    let kind = text(scaler, "/spec/scaleTargetRef/kind");
+    format!("{kind}/{}", text(scaler, "/spec/scaleTargetRef/name")).into()
+}
+
+fn min_pods(scaler: &Value) -> Value {
+    int(scaler, "/spec/minReplicas").map_or("<unset>".into(), |count| count.to_string().into())
+}
+
+fn targets(object: &Value) -> Value {
     let metrics = items(object, "/spec/metrics").iter().enumerate();
     let more = metrics.len().saturating_sub(TARGETS_SHOWN);
     let shown =
@@ -95,15 +80,7 @@ pub fn autoscaler(object: &Value, now: Timestamp) -> Vec<Value> {
     if more > 0 {
         targets += &format!(" + {more} more...");
     }
-    vec![
-        name(object),
-        format!("{}/{}", about("kind"), about("name")).into(),
-        super::or_none(&targets),
-        count("/spec/minReplicas").unwrap_or_else(|| "<unset>".into()).into(),
-        int(object, "/spec/maxReplicas").unwrap_or(0).into(),
-        int(object, "/status/currentReplicas").unwrap_or(0).into(),
-        age(object, now),
-    ]
+    or_none(&targets)
 }
 
 /// Of an autoscaler's metrics; the others are counted.
@@ -133,94 +110,59 @@ fn target(metric: &Value, status: &Value) -> String {
     }
 }
 
-pub(crate) const STATEFUL_SET: &[Column] =
-    &[name_column(), column("Ready"), column("Age"), wide("Containers"), wide("Images")];
-
-pub(crate) fn stateful_set(object: &Value, now: Timestamp) -> Vec<Value> {
-    let ready = int(object, "/status/readyReplicas").unwrap_or(0);
-    let wanted = int(object, "/spec/replicas").unwrap_or(0);
-    let mut cells = vec![name(object), format!("{ready}/{wanted}").into(), age(object, now)];
-    cells.extend(template(object, "/spec/template/spec"));
-    cells
-}
+pub(crate) const STATEFUL_SET: &[Column] = &[NAME, column("Ready", Of(ready)), AGE, CONTAINERS, IMAGES];
 
 pub(crate) const DAEMON_SET: &[Column] = &[
-    name_column(),
-    number("Desired"),
-    number("Current"),
-    number("Ready"),
-    number("Up-to-date"),
-    number("Available"),
-    column("Node Selector"),
-    column("Age"),
-    wide("Containers"),
-    wide("Images"),
-    wide("Selector"),
+    NAME,
+    number("Desired", Int("/status/desiredNumberScheduled")),
+    number("Current", Int("/status/currentNumberScheduled")),
+    number("Ready", Int("/status/numberReady")),
+    number("Up-to-date", Int("/status/updatedNumberScheduled")),
+    number("Available", Int("/status/numberAvailable")),
+    column("Node Selector", Labels("/spec/template/spec/nodeSelector")),
+    AGE,
+    CONTAINERS,
+    IMAGES,
+    SELECTOR,
 ];
 
-pub(crate) fn daemon_set(object: &Value, now: Timestamp) -> Vec<Value> {
-    let count = |field: &str| Value::from(int(object, &format!("/status/{field}")).unwrap_or(0));
-    let mut cells = vec![
-        name(object),
-        count("desiredNumberScheduled"),
-        count("currentNumberScheduled"),
-        count("numberReady"),
-        count("updatedNumberScheduled"),
-        count("numberAvailable"),
-        labels(object, "/spec/template/spec/nodeSelector").into(),
-        age(object, now),
-    ];
-    cells.extend(template(object, "/spec/template/spec"));
-    cells.push(selector(object, "/spec/selector").into());
-    cells
-}
-
 pub(crate) const CONTROLLER_REVISION: &[Column] =
-    &[name_column(), column("Controller"), number("Revision"), column("Age")];
+    &[NAME, column("Controller", Of(controller)), number("Revision", Int("/revision")), AGE];
 
-pub(crate) fn controller_revision(object: &Value, now: Timestamp) -> Vec<Value> {
+fn controller(object: &Value) -> Value {
     let owners = items(object, "/metadata/ownerReferences");
     let controller = owners.iter().find(|owner| flag(owner, "/controller")).map(|owner| {
         let group = text(owner, "/apiVersion").split_once('/').map_or("", |(group, _)| group);
         let dot = if group.is_empty() { "" } else { "." };
         format!("{}{dot}{group}/{}", text(owner, "/kind").to_lowercase(), text(owner, "/name"))
     });
-    vec![
-        name(object),
-        super::or_none(&controller.unwrap_or_default()),
-        int(object, "/revision").unwrap_or(0).into(),
-        age(object, now),
-    ]
+    or_none(&controller.unwrap_or_default())
 }
 
 pub(crate) const JOB: &[Column] = &[
-    name_column(),
-    column("Status"),
-    column("Completions"),
-    column("Duration"),
-    column("Age"),
-    wide("Containers"),
-    wide("Images"),
-    wide("Selector"),
+    NAME,
+    column("Status", Of(|job| job_status(job).into())),
+    column("Completions", Of(completions)),
+    column("Duration", At(job_duration)),
+    AGE,
+    CONTAINERS,
+    IMAGES,
+    SELECTOR,
 ];
 
-pub(crate) fn job(object: &Value, now: Timestamp) -> Vec<Value> {
-    let succeeded = int(object, "/status/succeeded").unwrap_or(0);
-    let parallelism = int(object, "/spec/parallelism").unwrap_or(0);
-    let completions = match int(object, "/spec/completions") {
-        Some(wanted) => format!("{succeeded}/{wanted}"),
-        None if parallelism > 1 => format!("{succeeded}/1 of {parallelism}"),
-        None => format!("{succeeded}/1"),
-    };
-    let took = match (text(object, "/status/startTime").parse::<Timestamp>(), finished(object)) {
-        (Err(_), _) => String::new(),
-        (Ok(start), finished) => duration::human(finished.unwrap_or(now).as_second() - start.as_second()),
-    };
-    let mut cells =
-        vec![name(object), job_status(object).into(), completions.into(), took.into(), age(object, now)];
-    cells.extend(template(object, "/spec/template/spec"));
-    cells.push(selector(object, "/spec/selector").into());
-    cells
+fn completions(job: &Value) -> Value {
+    let succeeded = int(job, "/status/succeeded").unwrap_or(0);
+    let parallelism = int(job, "/spec/parallelism").unwrap_or(0);
+    match int(job, "/spec/completions") {
+        Some(wanted) => format!("{succeeded}/{wanted}").into(),
+        None if parallelism > 1 => format!("{succeeded}/1 of {parallelism}").into(),
+        None => format!("{succeeded}/1").into(),
+    }
+}
+
+fn job_duration(job: &Value, now: Timestamp) -> Value {
+    let Ok(start) = text(job, "/status/startTime").parse::<Timestamp>() else { return "".into() };
+    duration::human(finished(job).unwrap_or(now).as_second() - start.as_second()).into()
 }
 
 fn is_true(object: &Value, condition: &str) -> bool {
@@ -250,50 +192,26 @@ fn finished(object: &Value) -> Option<Timestamp> {
     if let Ok(time) = text(object, "/status/completionTime").parse() {
         return Some(time);
     }
-    let failed = items(object, "/status/conditions").iter().find(|c| text(c, "/type") == "Failed")?;
+    let failed = condition(object, "Failed")?;
     text(failed, "/lastTransitionTime").parse().ok()
 }
 
 pub(crate) const CRON_JOB: &[Column] = &[
-    name_column(),
-    column("Schedule"),
-    column("Timezone"),
-    column("Suspend"),
-    number("Active"),
-    column("Last Schedule"),
-    column("Age"),
-    wide("Containers"),
-    wide("Images"),
-    wide("Selector"),
+    NAME,
+    column("Schedule", Text("/spec/schedule")),
+    column("Timezone", TextOr("/spec/timeZone", "<none>")),
+    column("Suspend", Of(|job| Value::from(if flag(job, "/spec/suspend") { "True" } else { "False" }))),
+    number("Active", Len("/status/active")),
+    column("Last Schedule", At(last_schedule)),
+    AGE,
+    wide("Containers", Each("/spec/jobTemplate/spec/template/spec/containers", "/name")),
+    wide("Images", Each("/spec/jobTemplate/spec/template/spec/containers", "/image")),
+    wide("Selector", Labels("/spec/jobTemplate/spec/selector/matchLabels")),
 ];
 
-pub(crate) fn cron_job(object: &Value, now: Timestamp) -> Vec<Value> {
-    let zone = text(object, "/spec/timeZone");
-    let last = match text(object, "/status/lastScheduleTime") {
-        "" => "<none>".to_owned(),
-        _ => since(object, "/status/lastScheduleTime", now),
-    };
-    let suspended = if flag(object, "/spec/suspend") { "True" } else { "False" };
-    let mut cells = vec![
-        name(object),
-        text(object, "/spec/schedule").into(),
-        super::or_none(zone),
-        suspended.into(),
-        items(object, "/status/active").len().into(),
-        last.into(),
-        age(object, now),
-    ];
-    cells.extend(template(object, "/spec/jobTemplate/spec/template/spec"));
-    cells.push(labels(object, "/spec/jobTemplate/spec/selector/matchLabels").into());
-    cells
-}
-
-/// Names and images of a template's containers.
-fn template(object: &Value, pointer: &str) -> [Value; 2] {
-    let containers = items(object, &format!("{pointer}/containers"));
-    let joined = |field: &str| {
-        let all: Vec<&str> = containers.iter().map(|container| text(container, field)).collect();
-        Value::from(all.join(","))
-    };
-    [joined("/name"), joined("/image")]
+fn last_schedule(object: &Value, now: Timestamp) -> Value {
+    match text(object, "/status/lastScheduleTime") {
+        "" => "<none>".into(),
+        _ => since(object, "/status/lastScheduleTime", now).into(),
+    }
 }
