@@ -142,6 +142,19 @@ impl Group {
         self.until(name, phase, |status| status["phase"] == phase).await
     }
 
+    /// Binds a [pod](Self::pod) and waits until it runs.
+    pub(super) async fn run(&self, name: &str, spec: Value) -> PodRef {
+        let pod = self.pod(name, spec);
+        self.until_phase(name, "Running").await;
+        pod
+    }
+
+    /// Deletes a pod and waits until it is gone.
+    pub(super) async fn remove(&self, name: &str, grace_s: i64) {
+        self.delete(name, grace_s);
+        self.until_gone(name).await;
+    }
+
     pub(crate) async fn until_gone(&self, name: &str) {
         self.until(name, "gone", Value::is_null).await;
     }

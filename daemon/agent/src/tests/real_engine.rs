@@ -118,8 +118,7 @@ async fn a_pod_runs_to_its_end_and_leaves_its_log() {
     let limited =
         log_of(&bench.agent, &pod, LogOptions { limit_bytes: Some(5), ..LogOptions::default() }).await;
     assert_eq!(limited.len(), 5);
-    bench.group.delete("ends", 1);
-    bench.group.until_gone("ends").await;
+    bench.group.remove("ends", 1).await;
     assert_eq!(bench.ours().await, vec![]);
     assert!(!bench.dir.path().join("pods").join(&pod.uid).exists(), "its files are gone");
     bench.end().await;
@@ -166,8 +165,7 @@ async fn containers_of_a_pod_share_network_volumes_and_hostname() {
     })
     .await;
     assert_eq!(text, "value\nshares\nshares\n");
-    bench.group.delete("shares", 0);
-    bench.group.until_gone("shares").await;
+    bench.group.remove("shares", 0).await;
     assert_eq!(bench.ours().await, vec![]);
     bench.end().await;
 }
@@ -182,8 +180,7 @@ async fn a_container_starts_with_its_part_of_a_volume_and_its_hook_and_not_as_ro
         {"name": "data", "mountPath": "/all"}, {"name": "data", "mountPath": "/part", "subPath": "runs/7"}
     ]);
     let volumes = json!([{"name": "data", "emptyDir": {}}]);
-    let pod = bench.group.pod("starts", json!({"containers": [main], "volumes": volumes}));
-    bench.group.until_phase("starts", "Running").await;
+    let pod = bench.group.run("starts", json!({"containers": [main], "volumes": volumes})).await;
     let mut log =
         bench.agent.logs(&pod, &LogOptions { follow: true, ..LogOptions::default() }).await.unwrap();
     assert_eq!(within("the log", log.next()).await.unwrap().unwrap(), b"hello\n");
@@ -196,8 +193,7 @@ async fn a_container_starts_with_its_part_of_a_volume_and_its_hook_and_not_as_ro
     };
     bench.group.until("root", "refused", refused).await;
     for name in ["starts", "root"] {
-        bench.group.delete(name, 0);
-        bench.group.until_gone(name).await;
+        bench.group.remove(name, 0).await;
     }
     bench.end().await;
 }
@@ -208,8 +204,7 @@ async fn a_restarted_daemon_finds_its_containers_and_restarts_nothing() {
     bench.group.pod("finds", json!({"containers": [shell("main", "sleep 1000")]}));
     let before = bench.group.until_phase("finds", "Running").await;
     // One that is not in the view any more when the daemon returns, and one of another cluster.
-    bench.group.pod("orphan", json!({"containers": [shell("main", "sleep 1000")]}));
-    bench.group.until_phase("orphan", "Running").await;
+    bench.group.run("orphan", json!({"containers": [shell("main", "sleep 1000")]})).await;
     bench.agent.stop().await;
     bench.group.vanish("orphan");
     let (current, _) = watch::channel(true);
@@ -268,8 +263,7 @@ async fn a_failing_container_is_restarted_and_memory_limits_kill() {
         "{status:#}"
     );
     for name in ["crashes", "hungry", "missing"] {
-        bench.group.delete(name, 0);
-        bench.group.until_gone(name).await;
+        bench.group.remove(name, 0).await;
     }
     bench.end().await;
 }
@@ -324,8 +318,7 @@ async fn an_image_comes_from_a_desktop_that_has_it() {
     // Untagged and present: it runs with no registry at all.
     let loaded = agent.load_image(bench.docker.export(IMAGE), "default", crate::Audience::All).await.unwrap();
     assert_eq!(loaded, [gaggle_sched::images::names::for_all(IMAGE)]);
-    bench.group.delete("peers", 0);
-    bench.group.until_gone("peers").await;
+    bench.group.remove("peers", 0).await;
     agent.stop().await;
     bench.end().await;
 }

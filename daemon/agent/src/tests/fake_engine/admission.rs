@@ -24,8 +24,7 @@ async fn a_pod_with_a_node_name_must_fit_beside_the_others() {
     let mut first = requesting("600Mi");
     let ports = json!([{"containerPort": 80, "hostPort": 80}]);
     first["containers"][0]["ports"] = ports.clone();
-    bench.group.pod("first", first);
-    bench.group.until_phase("first", "Running").await;
+    bench.group.run("first", first).await;
     let (mut selective, mut publishing) = (one("app:1"), one("app:1"));
     selective["nodeSelector"] = json!({"room": "12"});
     publishing["containers"][0]["ports"] = ports;
@@ -38,15 +37,13 @@ async fn a_pod_with_a_node_name_must_fit_beside_the_others() {
         assert_eq!(bench.group.until_phase(name, "Failed").await["reason"], why);
         assert_eq!(bench.starts(name), 0);
     }
-    bench.group.pod("small", requesting("400Mi"));
-    bench.group.until_phase("small", "Running").await;
+    bench.group.run("small", requesting("400Mi")).await;
 }
 
 #[tokio::test]
 async fn a_started_pod_survives_a_daemon_that_would_not_admit_it() {
     let mut bench = bench();
-    bench.group.pod("old", requesting("900Gi"));
-    bench.group.until_phase("old", "Running").await;
+    bench.group.run("old", requesting("900Gi")).await;
     bench.agent.stop().await;
     bench.node("1Gi");
     let unconfinable = |pod: &mut Value| pod["spec"]["hostUsers"] = json!(false);

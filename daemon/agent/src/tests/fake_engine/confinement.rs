@@ -61,8 +61,7 @@ async fn a_bound_pod_that_would_touch_the_machine_fails_and_can_be_deleted() {
     bench.group.put("persistentvolumeclaims", "default", "data", claim);
     bench.until_refused("claim", "PersistentVolume of the type hostPath").await;
     for pod in ["path", "claim", "uid"] {
-        bench.group.delete(pod, 1);
-        bench.group.until_gone(pod).await;
+        bench.group.remove(pod, 1).await;
     }
     assert_eq!(std::fs::read_dir(owners.path()).unwrap().count(), 0);
 }
@@ -75,8 +74,7 @@ async fn files_are_never_written_into_what_was_an_empty_dir() {
     bench.group.put("configmaps", "default", "settings", settings);
     let through_link = json!({"name": "settings", "items": [{"key": "key", "path": "link/file"}]});
     for (pod, restarts) in [("live", false), ("restarted", true)] {
-        bench.group.pod(pod, with_volume(json!({"emptyDir": {}})));
-        bench.group.until_phase(pod, "Running").await;
+        bench.group.run(pod, with_volume(json!({"emptyDir": {}}))).await;
         let id = bench.engine.ids(pod, "main").remove(0);
         let volume = bench.engine.state().mounts[&(id, "/v".into())].clone();
         std::os::unix::fs::symlink(owners.path(), volume.join("link")).unwrap();
@@ -111,8 +109,7 @@ async fn input_artifacts_never_share_a_directory_with_files_that_the_agent_write
     spec["volumes"][0]["name"] = json!(gaggle_workflow::task::INPUTS_VOLUME);
     spec["containers"][0]["volumeMounts"][0]["name"] = spec["volumes"][0]["name"].clone();
     spec["containers"][0]["image"] = json!("app:1");
-    bench.group.pod("step", spec);
-    bench.group.until_phase("step", "Running").await;
+    bench.group.run("step", spec).await;
     let id = bench.engine.ids("step", "main").remove(0);
     assert!(!bench.engine.state().mounts[&(id, "/v".into())].ends_with(gaggle_workflow::task::INPUTS_VOLUME));
 }
@@ -121,8 +118,7 @@ async fn input_artifacts_never_share_a_directory_with_files_that_the_agent_write
 async fn a_privileged_ephemeral_container_is_left_out_and_its_pod_goes_on() {
     let bench = confined();
     let mut notes = bench.agent.take_notes().unwrap();
-    bench.group.pod("web", one("job:1"));
-    bench.group.until_phase("web", "Running").await;
+    bench.group.run("web", one("job:1")).await;
     let added = json!([
         {"name": "root", "image": "job:1", "securityContext": {"privileged": true}},
         {"name": "plain", "image": "job:1"},
@@ -143,8 +139,7 @@ async fn a_privileged_pod_from_before_stops_even_without_the_cluster() {
     let mut bench = bench();
     let mut spec = one("app:1");
     spec["hostPID"] = json!(true);
-    bench.group.pod("old", spec);
-    bench.group.until_phase("old", "Running").await;
+    bench.group.run("old", spec).await;
     bench.agent.stop().await;
     bench.current.send_replace(false);
     bench.group.set_away(true);

@@ -27,8 +27,7 @@ async fn a_halt_stops_pods_gracefully_and_the_next_agent_restarts_only_services(
     for (name, policy) in [("service", "Always"), ("work", "Never")] {
         let mut spec = with(json!({"preStop": exec("save")}));
         spec["restartPolicy"] = json!(policy);
-        bench.group.pod(name, spec);
-        bench.group.until_phase(name, "Running").await;
+        bench.group.run(name, spec).await;
     }
     within("the halt", bench.agent.halt()).await;
     bench.agent.stop().await;
@@ -46,8 +45,7 @@ async fn a_halt_stops_pods_gracefully_and_the_next_agent_restarts_only_services(
 #[tokio::test]
 async fn a_halt_waits_for_a_silent_engine_while_pods_run() {
     let bench = bench();
-    bench.group.pod("web", with(json!({"preStop": exec("save")})));
-    bench.group.until_phase("web", "Running").await;
+    bench.group.run("web", with(json!({"preStop": exec("save")}))).await;
     let silence = async || {
         bench.engine.state().silent = true;
         within("the problem", bench.agent.engine().wait_for(|state| state.problem.is_some())).await.unwrap();
@@ -70,8 +68,7 @@ async fn a_halt_waits_for_a_silent_engine_while_pods_run() {
 #[tokio::test(start_paused = true)]
 async fn a_halt_gives_up_on_an_engine_that_stays_silent() {
     let bench = bench();
-    bench.group.pod("web", one("app:1"));
-    bench.group.until_phase("web", "Running").await;
+    bench.group.run("web", one("app:1")).await;
     bench.engine.state().silent = true;
     within("the problem", bench.agent.engine().wait_for(|state| state.problem.is_some())).await.unwrap();
     tokio::time::timeout(Duration::from_secs(90), bench.agent.halt()).await.expect("the halt never ends");
@@ -91,8 +88,7 @@ async fn a_container_runs_when_its_post_start_hook_is_over_and_the_next_one_wait
     let id = bench.engine.ids("web", "main").remove(0);
     bench.until_called(&format!("exec {id} warm-up")).await;
     // A later pod runs, so the loop has seen everything by then.
-    bench.group.pod("fence", one("app:1"));
-    bench.group.until_phase("fence", "Running").await;
+    bench.group.run("fence", one("app:1")).await;
     let status = bench.group.object("web").unwrap().value()["status"].clone();
     assert_eq!(status["phase"], "Pending");
     assert_eq!(reason(&status), "ContainerCreating");
@@ -127,8 +123,7 @@ async fn a_post_start_hook_that_nobody_answers_ends_with_its_container() {
     let port = server.local_addr().unwrap().port();
     bench.group.pod("web", with(json!({"postStart": {"httpGet": {"host": "127.0.0.1", "port": port}}})));
     let (mut stream, _) = within("the hook", server.accept()).await.unwrap();
-    bench.group.delete("web", 1);
-    bench.group.until_gone("web").await;
+    bench.group.remove("web", 1).await;
     // What it has asked, and then the end.
     let _ = within("the end of the hook", stream.read_to_end(&mut Vec::new())).await;
     bench.agent.stop().await;
@@ -203,8 +198,7 @@ async fn a_pause_that_ends_before_docker_has_answered_fails_no_probe() {
     let mut spec = one("app:1");
     spec["containers"][0]["livenessProbe"] = exec("alive");
     spec["containers"][0]["livenessProbe"]["failureThreshold"] = json!(1);
-    bench.group.pod("task", spec);
-    bench.group.until_phase("task", "Running").await;
+    bench.group.run("task", spec).await;
     let id = bench.engine.ids("task", "main").remove(0);
     let settle = || tokio::time::sleep(Duration::from_secs(5));
     bench.engine.state().lingering.push(id.clone());

@@ -47,8 +47,7 @@ async fn either_the_annotation_or_the_container_label_gets_a_pod_fenced() {
     std::fs::write(bench.dir.path().join("heard"), "").unwrap();
     bench.heard.send_replace(boottime_ms());
     bench.restart();
-    bench.group.pod("web", one("app:1"));
-    bench.group.until_phase("web", "Running").await;
+    bench.group.run("web", one("app:1")).await;
     assert!(bench.runs("labelled") && bench.runs("annotated"));
     bench.heard.send_replace(boottime_ms() - hold_ms());
     bench.until_engine("both to be killed", |_| !bench.runs("labelled") && !bench.runs("annotated")).await;
@@ -84,8 +83,7 @@ async fn an_identity_that_was_moved_meanwhile_is_not_started_again() {
     bench.group.vanish("db");
     bench.heard.send_replace(boottime_ms());
     bench.until_engine("its containers to go", |engine| engine.ids("db", "POD").is_empty()).await;
-    bench.group.pod("fence", one("app:1"));
-    bench.group.until_phase("fence", "Running").await;
+    bench.group.run("fence", one("app:1")).await;
     assert!(bench.engine.ids("db", "main").is_empty());
     bench.agent.stop().await;
 }
@@ -113,8 +111,7 @@ async fn an_identity_outlives_a_short_absence_of_its_daemon_and_no_long_one() {
         bench.restart();
         if survives {
             bench.group.set_away(false);
-            bench.group.pod("fence", one("app:1"));
-            bench.group.until_phase("fence", "Running").await;
+            bench.group.run("fence", one("app:1")).await;
             assert!(bench.runs("db"));
             assert_eq!(bench.starts("db"), 1, "it was not touched");
         } else {
@@ -128,10 +125,8 @@ async fn an_identity_outlives_a_short_absence_of_its_daemon_and_no_long_one() {
 #[tokio::test]
 async fn a_daemon_that_has_just_started_waits_for_the_group_before_it_starts_or_removes_anything() {
     let mut bench = bench();
-    bench.group.pod("kept", one("app:1"));
-    bench.group.until_phase("kept", "Running").await;
-    bench.group.pod("unknown-to-the-old-view", one("app:1"));
-    bench.group.until_phase("unknown-to-the-old-view", "Running").await;
+    bench.group.run("kept", one("app:1")).await;
+    bench.group.run("unknown-to-the-old-view", one("app:1")).await;
     bench.agent.stop().await;
     // What the disk remembers: a pod that has been moved since, and not the one that was bound a moment ago.
     bench.group.set_away(true);
@@ -147,8 +142,7 @@ async fn a_daemon_that_has_just_started_waits_for_the_group_before_it_starts_or_
     bench.group.vanish("moved");
     bench.group.put("pods", "default", "unknown-to-the-old-view", unknown);
     bench.group.set_away(false);
-    bench.group.pod("fence", one("app:1"));
-    bench.group.until_phase("fence", "Running").await;
+    bench.group.run("fence", one("app:1")).await;
     assert!(bench.engine.ids("moved", "POD").is_empty());
     for name in ["kept", "unknown-to-the-old-view"] {
         assert!(bench.runs(name) && bench.starts(name) == 1, "{name} was not touched");

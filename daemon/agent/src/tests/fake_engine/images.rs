@@ -146,8 +146,7 @@ async fn a_slow_registry_is_waited_for_when_no_node_has_the_image() {
     let bench = bench();
     bench.engine.state().registry.push("tool:1".into());
     bench.engine.state().registry_delay = Duration::from_secs(20);
-    bench.group.pod("job", one("tool:1"));
-    bench.group.until_phase("job", "Running").await;
+    bench.group.run("job", one("tool:1")).await;
 }
 
 impl Bench {
@@ -268,8 +267,7 @@ async fn an_environment_expires_two_weeks_after_the_last_pod_that_names_it() {
     let [used, unused] = ["used", "unused"].map(|uid| gaggle_sched::environments::image_name("default", uid));
     bench.engine.add_image(&used);
     bench.engine.add_image(&unused);
-    bench.group.pod("task", one(&used));
-    bench.group.until_phase("task", "Running").await;
+    bench.group.run("task", one(&used)).await;
     let builds = &bench.agent.builds;
     let today = k8s_openapi::jiff::Timestamp::now();
     let left_on = async |day: u64| {

@@ -103,6 +103,13 @@ fn one(image: &str) -> Value {
     json!({"containers": [{"name": "main", "image": image}]})
 }
 
+/// A pod of `app:1` with this restart policy.
+fn with_policy(policy: &str) -> Value {
+    let mut spec = one("app:1");
+    spec["restartPolicy"] = json!(policy);
+    spec
+}
+
 fn reason(status: &Value) -> &Value {
     &status["containerStatuses"][0]["state"]["waiting"]["reason"]
 }

@@ -78,8 +78,7 @@ async fn an_image_can_be_removed_as_soon_as_its_pods_are_deleted() {
     let bench = bench();
     let tag = names::for_all("used:1");
     bench.build(&tag, "used").await;
-    bench.group.pod("user", one("used:1"));
-    bench.group.until_phase("user", "Running").await;
+    bench.group.run("user", one("used:1")).await;
     assert!(bench.agent.remove_image(&tag).await.unwrap_err().contains("a container uses it"));
 
     let containers = bench.engine.state().containers.keys().cloned().collect();

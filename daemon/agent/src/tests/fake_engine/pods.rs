@@ -21,8 +21,7 @@ async fn a_pod_costs_as_few_calls_as_it_can() {
         bench.engine.state().calls.iter().map(|call| call.split(' ').next().unwrap().to_owned()).collect();
     assert_eq!(calls, ["import", "create", "start", "create", "start"]);
     assert_eq!(log_of(&bench.agent, &pod, LogOptions::default()).await, format!("log of {id}\n"));
-    bench.group.delete("web", 7);
-    bench.group.until_gone("web").await;
+    bench.group.remove("web", 7).await;
     assert!(bench.engine.state().calls.contains(&format!("stop {id} 7")));
     assert!(bench.engine.state().containers.is_empty());
     bench.agent.stop().await;
@@ -60,10 +59,8 @@ async fn a_slow_pull_holds_nobody_else_up_and_a_deletion_does_not_wait_for_it() 
     bench.group.pod("slow", one("big:1"));
     bench.group.pod("slow-too", one("big:1"));
     bench.until_engine("the pull", |engine| engine.state().calls.contains(&"pull big:1".to_owned())).await;
-    bench.group.pod("quick", one("app:1"));
-    bench.group.until_phase("quick", "Running").await;
-    bench.group.delete("slow", 1);
-    bench.group.until_gone("slow").await;
+    bench.group.run("quick", one("app:1")).await;
+    bench.group.remove("slow", 1).await;
     let pulls = bench.engine.state().calls.iter().filter(|call| call.starts_with("pull")).count();
     assert_eq!(pulls, 1, "two pods share one pull");
     bench.agent.stop().await;
@@ -86,11 +83,9 @@ async fn an_image_of_no_registry_comes_from_a_peer_once() {
     }
     let peer = Arc::new(Peer(AtomicUsize::new(0)));
     let bench = bench_with(peer.clone());
-    bench.group.pod("first", one("lab/skim"));
-    bench.group.until_phase("first", "Running").await;
+    bench.group.run("first", one("lab/skim")).await;
     // `:latest` and untagged ask the registry each time, and do without it.
-    bench.group.pod("second", one("lab/skim"));
-    bench.group.until_phase("second", "Running").await;
+    bench.group.run("second", one("lab/skim")).await;
     assert_eq!(peer.0.load(Ordering::SeqCst), 1);
     assert!(bench.agent.images().borrow().contains(&"lab/skim:latest".to_owned()));
     bench.agent.stop().await;
@@ -133,8 +128,7 @@ async fn an_engine_that_goes_leaves_statuses_alone_and_is_found_again() {
 async fn statuses_wait_for_a_quorum() {
     let bench = bench();
     // The group is heard first, or nothing would be started at all.
-    bench.group.pod("first", one("app:1"));
-    bench.group.until_phase("first", "Running").await;
+    bench.group.run("first", one("app:1")).await;
     bench.group.set_away(true);
     bench.group.pod("web", one("app:1"));
     bench.until_engine("the container", |engine| engine.ids("web", "main").len() == 1).await;
@@ -148,8 +142,7 @@ async fn statuses_wait_for_a_quorum() {
 async fn a_refused_status_is_repeated_only_after_a_pause() {
     const REFUSALS: u32 = 10;
     let bench = bench();
-    bench.group.pod("first", one("app:1"));
-    bench.group.until_phase("first", "Running").await;
+    bench.group.run("first", one("app:1")).await;
     *bench.group.refused.lock().unwrap() = Some(0);
     let began = std::time::Instant::now();
     bench.group.pod("web", one("app:1"));
@@ -185,8 +178,7 @@ async fn unexplained_containers_go_only_when_the_view_is_current_and_never_those
     bench.current.send_replace(false);
     bench.restart();
     // A later pod runs, so the loop has seen everything by then.
-    bench.group.pod("later", one("app:1"));
-    bench.group.until_phase("later", "Running").await;
+    bench.group.run("later", one("app:1")).await;
     assert_eq!(bench.engine.ids("goes", "POD").len(), 1, "not current: nothing is removed");
     bench.current.send_replace(true);
     bench.until_engine("the orphan to go", |engine| engine.ids("goes", "POD").is_empty()).await;
@@ -215,14 +207,10 @@ async fn an_older_binding_is_not_obeyed() {
             status["containerStatuses"][0]["image"] == "app:2" && status["phase"] == "Running"
         })
         .await;
-    let fence = |bench: &Bench, name: &str| {
-        bench.group.pod(name, one("app:1"));
-        let group = bench.group.clone();
-        let name = name.to_owned();
-        async move { group.until_phase(&name, "Running").await }
-    };
+
     attempt(&bench, "2.4", "app:3");
-    fence(&bench, "after").await;
+    // A later pod runs, so the loop has seen everything by then.
+    bench.group.run("after", one("app:1")).await;
     let images = |bench: &Bench| {
         let ids = bench.engine.ids("web", "main");
         ids.iter().map(|id| bench.engine.state().containers[id].image_id.clone()).collect::<Vec<_>>()
@@ -231,7 +219,7 @@ async fn an_older_binding_is_not_obeyed() {
     // The next daemon knows it from the labels.
     bench.agent.stop().await;
     bench.restart();
-    fence(&bench, "after-the-restart").await;
+    bench.group.run("after-the-restart", one("app:1")).await;
     assert!(!images(&bench).contains(&"sha256:app:3".to_owned()));
     assert_eq!(bench.engine.ids("web", "POD").len(), 1, "and its containers are kept");
     bench.agent.stop().await;
@@ -241,9 +229,7 @@ async fn an_older_binding_is_not_obeyed() {
 async fn what_cannot_be_executed_has_ended() {
     let bench = bench();
     bench.engine.state().start_fails = Some("_main_web".into());
-    let mut spec = one("app:1");
-    spec["restartPolicy"] = json!("Never");
-    bench.group.pod("web", spec);
+    bench.group.pod("web", with_policy("Never"));
     let status = bench.group.until_phase("web", "Failed").await;
     let terminated = &status["containerStatuses"][0]["state"]["terminated"];
     assert_eq!(terminated["reason"], "ContainerCannotRun");
@@ -254,8 +240,7 @@ async fn what_cannot_be_executed_has_ended() {
 #[tokio::test]
 async fn a_container_left_half_made_is_made_again() {
     let mut bench = bench();
-    let pod: PodRef = bench.group.pod("web", one("app:1"));
-    bench.group.until_phase("web", "Running").await;
+    let pod: PodRef = bench.group.run("web", one("app:1")).await;
     // As if the daemon had died between creating and starting the next one.
     bench.agent.stop().await;
     let mut labels = bench.engine.inspect(&bench.engine.ids("web", "main")[0]).await.unwrap().labels;
@@ -276,10 +261,7 @@ async fn a_container_left_half_made_is_made_again() {
 #[tokio::test]
 async fn a_container_that_ends_is_reported_and_its_log_stays() {
     let bench = bench();
-    let mut spec = one("app:1");
-    spec["restartPolicy"] = json!("OnFailure");
-    let pod = bench.group.pod("web", spec);
-    bench.group.until_phase("web", "Running").await;
+    let pod = bench.group.run("web", with_policy("OnFailure")).await;
     let id = bench.engine.ids("web", "main").remove(0);
     bench.engine.exit(&id, 0);
     let status = bench.group.until_phase("web", "Succeeded").await;
@@ -295,11 +277,9 @@ async fn a_container_that_ends_is_reported_and_its_log_stays() {
 #[tokio::test]
 async fn memory_that_ran_out_is_told_whether_docker_says_so_before_the_end_or_after_it() {
     let bench = bench();
-    let mut spec = one("app:1");
-    spec["restartPolicy"] = json!("Never");
+    let spec = with_policy("Never");
     for (name, before, after) in [("early", true, false), ("late", false, true), ("killed", false, false)] {
-        bench.group.pod(name, spec.clone());
-        bench.group.until_phase(name, "Running").await;
+        bench.group.run(name, spec.clone()).await;
         let id = bench.engine.ids(name, "main").remove(0);
         if before {
             bench.engine.out_of_memory(&id);
@@ -319,12 +299,10 @@ async fn memory_that_ran_out_is_told_whether_docker_says_so_before_the_end_or_af
 #[tokio::test]
 async fn of_a_pod_that_is_over_only_the_log_is_left() {
     let bench = bench();
-    let mut spec = one("app:1");
-    spec["restartPolicy"] = json!("Never");
+    let mut spec = with_policy("Never");
     spec["volumes"] = json!([{"name": "scratch", "emptyDir": {}}]);
     spec["containers"][0]["volumeMounts"] = json!([{"name": "scratch", "mountPath": "/scratch"}]);
-    let pod = bench.group.pod("skim", spec);
-    bench.group.until_phase("skim", "Running").await;
+    let pod = bench.group.run("skim", spec).await;
     let uid = bench.group.object("skim").unwrap().uid().to_owned();
     let volumes = bench.dir.path().join("pods").join(uid).join("volumes");
     std::fs::write(volumes.join("scratch/events.root"), "events").unwrap();
@@ -339,14 +317,10 @@ async fn of_a_pod_that_is_over_only_the_log_is_left() {
 #[tokio::test]
 async fn a_desktop_that_has_left_keeps_no_container() {
     let bench = bench();
-    let mut spec = one("app:1");
-    spec["restartPolicy"] = json!("Never");
-    bench.group.pod("done", spec);
-    bench.group.until_phase("done", "Running").await;
+    bench.group.run("done", with_policy("Never")).await;
     bench.engine.exit(&bench.engine.ids("done", "main")[0], 0);
     bench.group.until_phase("done", "Succeeded").await;
-    bench.group.pod("runs", one("app:1"));
-    bench.group.until_phase("runs", "Running").await;
+    bench.group.run("runs", one("app:1")).await;
     // Whoever has left follows nobody, and nobody takes its reports.
     bench.current.send_replace(false);
     bench.group.set_away(true);
@@ -363,8 +337,7 @@ async fn a_desktop_that_has_left_keeps_no_container() {
 #[tokio::test]
 async fn an_engine_that_is_stuck_is_noticed_and_pods_are_left_as_they_are() {
     let bench = bench();
-    bench.group.pod("web", one("app:1"));
-    bench.group.until_phase("web", "Running").await;
+    bench.group.run("web", one("app:1")).await;
     let (before, mut engine) = (bench.engine.state().calls.clone(), bench.agent.engine());
     assert_eq!(engine.borrow_and_update().problem, None);
     bench.engine.state().silent = true;
@@ -383,9 +356,7 @@ async fn an_engine_that_is_stuck_is_noticed_and_pods_are_left_as_they_are() {
 #[tokio::test]
 async fn work_that_is_ended_with_its_engine_is_not_taken_for_done() {
     let bench = bench();
-    let mut spec = one("app:1");
-    spec["restartPolicy"] = json!("Never");
-    bench.group.pod("work", spec);
+    bench.group.pod("work", with_policy("Never"));
     bench.group.change("work", |pod| {
         let job =
             json!({"apiVersion": "batch/v1", "kind": "Job", "name": "sum", "uid": "j", "controller": true});
@@ -407,8 +378,7 @@ async fn work_that_is_ended_with_its_engine_is_not_taken_for_done() {
 async fn people_talk_with_what_runs_and_with_nothing_else() {
     let bench = bench();
     let container = json!({"name": "main", "image": "app:1", "tty": true, "stdin": true, "stdinOnce": true});
-    let pod = bench.group.pod("web", json!({"restartPolicy": "Never", "containers": [container]}));
-    bench.group.until_phase("web", "Running").await;
+    let pod = bench.group.run("web", json!({"restartPolicy": "Never", "containers": [container]})).await;
     let interactive = async |pod: &PodRef, container: &str, command: Option<&[&str]>| {
         let command = command.map(|words| words.iter().map(|&word| word.to_owned()).collect());
         let stdio = Stdio { stdout: true, ..Stdio::default() };

@@ -12,8 +12,7 @@ async fn no_pod_is_evicted_for_the_memory_of_one_that_was_deleted() {
     let bench = bench();
     let pressure = bench.agent.monitor();
     for name in ["hog", "neighbour"] {
-        bench.group.pod(name, one("app:1"));
-        bench.group.until_phase(name, "Running").await;
+        bench.group.run(name, one("app:1")).await;
     }
     let [hog, neighbour] = ["hog", "neighbour"].map(|name| bench.engine.ids(name, "main").remove(0));
     bench.engine.state().lingering.push(hog.clone());
@@ -46,8 +45,7 @@ async fn the_memory_of_a_pod_that_waits_for_a_merge_is_not_free() {
     });
     bench.group.until_phase("waiting", "Running").await;
     bench.turn_to_another_group(&[("", "nodes", NODE, json!({"metadata": {"name": NODE, "uid": "n"}}))]);
-    bench.group.pod("hog", one("app:1"));
-    bench.group.until_phase("hog", "Running").await;
+    bench.group.run("hog", one("app:1")).await;
 
     for name in ["waiting", "hog"] {
         bench.engine.takes(&bench.engine.ids(name, "main").remove(0), 0, 49 * MIB);
@@ -63,8 +61,7 @@ async fn evictions_keep_a_cap_that_the_kernel_applies_only_per_container() {
     let bench = bench();
     let _pressure = bench.agent.monitor();
     for (name, mib) in [("hog", 70), ("neighbour", 40)] {
-        bench.group.pod(name, one("app:1"));
-        bench.group.until_phase(name, "Running").await;
+        bench.group.run(name, one("app:1")).await;
         bench.engine.takes(&bench.engine.ids(name, "main").remove(0), 0, mib * MIB);
     }
     bench.engine.state().unenforced_memory_cap = Some(100 * MIB);

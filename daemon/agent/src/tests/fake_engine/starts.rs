@@ -28,8 +28,7 @@ async fn a_sub_path_is_made_where_it_is_missing_and_leads_nowhere_outside_its_vo
         ]);
         spec
     };
-    bench.group.pod("web", pod("runs/7"));
-    bench.group.until_phase("web", "Running").await;
+    bench.group.run("web", pod("runs/7")).await;
     let id = bench.engine.ids("web", "main").remove(0);
     let mounted = bench.engine.state().mounts[&(id, "/part".to_owned())].clone();
     assert_eq!(mounted, shared.path().canonicalize().unwrap().join("runs/7"));
@@ -125,8 +124,7 @@ async fn a_private_image_is_pulled_with_the_secrets_of_its_pod() {
     let failed = |status: &Value| waits_for(status).0 == "ErrImagePull";
     let (_, why) = waits_for(&bench.group.until("nobody", "refused", failed).await);
     assert!(why.contains("no basic auth credentials"), "{why}");
-    bench.group.pod("somebody", pod(&["old", "new"]));
-    bench.group.until_phase("somebody", "Running").await;
+    bench.group.run("somebody", pod(&["old", "new"])).await;
     let asked: Vec<_> =
         bench.engine.state().calls.iter().filter(|call| call.starts_with("pull")).cloned().collect();
     assert_eq!(

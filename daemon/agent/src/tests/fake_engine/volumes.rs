@@ -52,8 +52,7 @@ impl Bench {
     }
 
     fn writer(&self) {
-        let mut spec = one("app:1");
-        spec["restartPolicy"] = json!("Never");
+        let mut spec = with_policy("Never");
         spec["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);
         spec["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/all"}, {"name": "v", "mountPath": "/part", "subPath": "a/b"}]);
         self.group.pod("writer", spec);
@@ -98,8 +97,7 @@ async fn a_pod_succeeds_only_after_its_drain_even_across_a_restart() {
     bench.until_draining().await;
     bench.storage.drain.send_replace(Some(Ok(())));
     bench.group.until_phase("writer", "Succeeded").await;
-    bench.group.delete("writer", 1);
-    bench.group.until_gone("writer").await;
+    bench.group.remove("writer", 1).await;
     assert!(root.join("a/b").is_dir(), "the volume outlives the pod");
 }
 
@@ -132,14 +130,12 @@ async fn a_stuck_drain_or_mount_does_not_block_deletion() {
     let bench = bench();
     bench.engine.exit(&bench.running_writer().await, 0);
     bench.until_draining().await;
-    bench.group.delete("writer", 1);
-    bench.group.until_gone("writer").await;
+    bench.group.remove("writer", 1).await;
 
     bench.storage.mount.send_replace(None);
     bench.writer();
     bench.until_engine("the mount", |_| bench.storage.mount.receiver_count() == 1).await;
-    bench.group.delete("writer", 1);
-    bench.group.until_gone("writer").await;
+    bench.group.remove("writer", 1).await;
 }
 
 #[tokio::test]
@@ -164,8 +160,7 @@ async fn a_local_directory_lasts_until_its_released_volume_is_deleted() {
     bench.volume(LOCAL_DRIVER, NODE, "Bound");
     bench.writer();
     bench.group.until_phase("writer", "Running").await;
-    bench.group.delete("writer", 1);
-    bench.group.until_gone("writer").await;
+    bench.group.remove("writer", 1).await;
     let dir = bench.dir.path().join("volumes/pvc-1");
     assert!(dir.join("a/b").is_dir());
     bench.volume(LOCAL_DRIVER, NODE, "Released");
