@@ -50,7 +50,6 @@ use interactive::Address;
 use k8s_openapi::jiff::Timestamp;
 use shell::{Connector, Inputs, Question, Shell};
 use std::io;
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -104,44 +103,16 @@ const LOOKING: &str = "looking for Docker";
 /// The state of this node's engine.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EngineState {
-    /// The engine's release, such as `27.3.1`.
-    pub version: String,
+    /// What it said of itself when it last connected.
+    pub facts: Facts,
     /// Why it cannot be used now; `None` if it can.
     pub problem: Option<String>,
-    /// The number of logical CPUs.
-    pub cpus: u32,
-    /// What pods may use: their cap, or else all of the machine's.
-    pub memory_bytes: u64,
-    /// Size of the file system that its containers write to, if known.
-    pub storage_bytes: Option<u64>,
-    /// The operating system, as the engine names it.
-    pub os: String,
-    /// The kernel's release.
-    pub kernel: String,
-    /// As `uname -m` spells it.
-    pub arch: String,
-    /// This node's address as seen from its containers.
-    pub gateway: Option<IpAddr>,
 }
 
 impl EngineState {
     /// Why the engine cannot be used, once it has been tried.
     pub fn failure(&self) -> Option<&str> {
         self.problem.as_deref().filter(|problem| *problem != LOOKING)
-    }
-
-    fn of(facts: &Facts) -> Self {
-        Self {
-            version: facts.version.clone(),
-            problem: None,
-            cpus: facts.cpus,
-            memory_bytes: facts.memory_bytes,
-            storage_bytes: facts.storage_bytes,
-            os: facts.os.clone(),
-            kernel: facts.kernel.clone(),
-            arch: facts.arch.clone(),
-            gateway: facts.gateway,
-        }
     }
 }
 

@@ -51,21 +51,21 @@ impl Offer {
             addresses: addresses.to_vec(),
             api_port: self.api_port,
             started_ms: self.started_ms,
-            cpu_millis: self.cpu_millis.unwrap_or(u64::from(engine.cpus) * 1000),
-            memory_bytes: self.memory_bytes.unwrap_or(engine.memory_bytes),
-            storage_bytes: engine.storage_bytes,
+            cpu_millis: self.cpu_millis.unwrap_or(u64::from(engine.facts.cpus) * 1000),
+            memory_bytes: self.memory_bytes.unwrap_or(engine.facts.memory_bytes),
+            storage_bytes: engine.facts.storage_bytes,
             pods: self.pods,
-            engine: engine.version.clone(),
+            engine: engine.facts.version.clone(),
             problem: match self.leaving {
                 Some(Departure::SwitchOff) => node::SWITCHED_OFF.to_owned(),
                 _ if self.restarting => crate::consensus::RESTARTING.to_owned(),
                 _ => engine.problem.clone().unwrap_or_default(),
             },
-            ready: engine.problem.is_none() && !engine.version.is_empty() && !self.restarting,
+            ready: engine.problem.is_none() && !engine.facts.version.is_empty() && !self.restarting,
             leaving: self.leaving.is_some(),
-            kernel: engine.kernel.clone(),
-            os_image: engine.os.clone(),
-            arch: engine.arch.clone(),
+            kernel: engine.facts.kernel.clone(),
+            os_image: engine.facts.os.clone(),
+            arch: engine.facts.arch.clone(),
             on_battery: owner.on_battery,
             owner_active: owner.active,
         }
@@ -77,7 +77,7 @@ impl super::Daemon {
         let addresses: Vec<_> =
             self.transport.listening().borrow().iter().map(|address| address.ip()).collect();
         // Pods look for the API where Docker's network has this desktop, also if other desktops are heard elsewhere.
-        let gateway = self.agent.engine().borrow().gateway;
+        let gateway = self.agent.engine().borrow().facts.gateway;
         let named: Vec<_> = addresses.iter().copied().chain(gateway).chain([API_SERVICE.ip()]).collect();
         if let Err(error) = self.certificate.set_addresses(&named) {
             tracing::error!(%error, "failed to renew the API certificate");

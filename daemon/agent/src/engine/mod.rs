@@ -60,19 +60,22 @@ impl EngineError {
 pub struct Facts {
     /// The engine's release, such as `27.3.1`.
     pub version: String,
-    pub(crate) cpus: u32,
+    /// The number of logical CPUs.
+    pub cpus: u32,
     /// What pods may use: their cap, or else all of the machine's.
-    pub(crate) memory_bytes: u64,
+    pub memory_bytes: u64,
     /// The size of the file system that holds its images and containers; `None` if that is not on this node.
-    pub(crate) storage_bytes: Option<u64>,
-    pub(crate) os: String,
-    pub(crate) kernel: String,
+    pub storage_bytes: Option<u64>,
+    /// The operating system, as the engine names it.
+    pub os: String,
+    /// The kernel's release.
+    pub kernel: String,
     /// As `uname -m` spells it: `x86_64`, `aarch64`.
     pub arch: String,
     /// The engine's clock at the reply. Events since then complete a listing.
     pub(crate) clock: Option<Timestamp>,
     /// This node's address as seen from containers with their own network.
-    pub(crate) gateway: Option<IpAddr>,
+    pub gateway: Option<IpAddr>,
 }
 
 /// A container as the engine reports it.

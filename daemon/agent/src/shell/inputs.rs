@@ -42,7 +42,7 @@ impl Shell {
         // A node with running pods is ready unless its trial fails, so that a restart does not get them evicted.
         let is_working = containers.iter().any(Observed::is_running);
         let problem = self.inputs.engine_state.borrow().problem.clone().filter(|_| !is_working);
-        self.inputs.engine_state.send_replace(EngineState { problem, ..EngineState::of(&facts) });
+        self.inputs.engine_state.send_replace(EngineState { facts: facts.clone(), problem });
         self.desktop.cpus = facts.cpus;
         self.desktop.memory_bytes = facts.memory_bytes;
         self.desktop.gateway = facts.gateway;
