@@ -23,9 +23,10 @@ const GIVEN_UP_AFTER_MS: u64 = 300_000;
 const GIVEN_UP_IN_HASTE_MS: u64 = 10_000;
 
 /// What has become of the daemon.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Daemon {
     /// It runs, but its agent does not yet: nobody else heeds the hold.
+    #[default]
     Starting,
     Lives,
     /// It ended in order and starts nothing more. Containers may run on.
@@ -57,7 +58,7 @@ pub(super) enum Step {
 }
 
 /// What a guard knows.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Watch {
     heard_ms: u64,
     daemon: Daemon,
@@ -75,16 +76,7 @@ pub(super) struct Watch {
 impl Watch {
     /// `heard_ms`: when an acting leader was heard last, as far as the daemon before noted it; 0 for never.
     pub(super) fn new(heard_ms: u64) -> Self {
-        let daemon = Daemon::Starting;
-        Self {
-            heard_ms,
-            daemon,
-            hurried: false,
-            clean_since_ms: None,
-            silent_since_ms: None,
-            defied_since_ms: None,
-            look_at_ms: 0,
-        }
+        Self { heard_ms, ..Self::default() }
     }
 
     /// The daemon's agent heeds the hold, and a leader was heard at that moment.

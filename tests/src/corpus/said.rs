@@ -192,14 +192,10 @@ mod tests {
 
     fn row(expected: &str, kinds: &[&str]) -> Row {
         Row {
-            file: String::new(),
-            bundle: String::new(),
             order: 1,
             expected: expected.to_owned(),
             kinds: kinds.iter().map(|&kind| kind.to_owned()).collect(),
-            features: Vec::new(),
-            images: Vec::new(),
-            text: String::new(),
+            ..Row::default()
         }
     }
 

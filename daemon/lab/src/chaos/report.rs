@@ -48,7 +48,7 @@ pub struct Report {
     pub(super) timeline: Timeline,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub(super) struct StepReport {
     /// By role, and so the same in every run of the seed.
     pub planned: String,
@@ -72,11 +72,7 @@ impl StepReport {
             injected,
             at_s,
             healed_at_s: at_s,
-            leader_back_s: None,
-            replicas_back_s: None,
-            recovery_s: None,
-            downtime_s: None,
-            check: None,
+            ..Self::default()
         }
     }
 }
