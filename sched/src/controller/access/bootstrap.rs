@@ -22,78 +22,66 @@ const READ_AND_UPDATE: &[&str] = &["get", "list", "patch", "update", "watch"];
 const TELL: &[&str] = &["create", "patch", "update"];
 const ALL: &[&str] = &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
 
+type Words = &'static [&'static str];
+
 /// What a role allows: of all objects, of one that has the name, or of paths.
 enum Allows {
-    Objects { group: &'static str, resources: &'static [&'static str], verbs: &'static [&'static str] },
-    Named { name: &'static str, group: &'static str, resource: &'static str, verbs: &'static [&'static str] },
-    Paths { paths: &'static [&'static str], verbs: &'static [&'static str] },
+    Objects { group: &'static str, resources: Words, verbs: Words },
+    Named { name: &'static str, group: &'static str, resource: &'static str, verbs: Words },
+    Paths { paths: Words, verbs: Words },
 }
 
 use Allows::{Named, Objects, Paths};
 
+const fn allow(verbs: Words, group: &'static str, resources: Words) -> Allows {
+    Objects { group, resources, verbs }
+}
+
+const fn allow_paths(verbs: Words, paths: Words) -> Allows {
+    Paths { paths, verbs }
+}
+
 struct Role {
     name: &'static str,
     /// The roles that it is a part of.
-    part_of: &'static [&'static str],
-    allows: Content,
-}
-
-enum Content {
-    Rules(&'static [Allows]),
-    /// All that is part of the role of this name.
-    Parts(&'static str),
+    part_of: Words,
+    /// `None` for an aggregated role, which has the rules of the roles that are part of it.
+    rules: Option<&'static [Allows]>,
 }
 
 static ROLES: &[Role] = &[
     Role {
         name: "cluster-admin",
         part_of: &[],
-        allows: Content::Rules(&[
-            Objects { group: "*", resources: &["*"], verbs: &["*"] },
-            Paths { paths: &["*"], verbs: &["*"] },
-        ]),
+        rules: Some(&[allow(&["*"], "*", &["*"]), allow_paths(&["*"], &["*"])]),
     },
-    Role { name: "admin", part_of: &[], allows: Content::Parts("admin") },
-    Role { name: "edit", part_of: &["admin"], allows: Content::Parts("edit") },
-    Role { name: "view", part_of: &["edit"], allows: Content::Parts("view") },
+    Role { name: "admin", part_of: &[], rules: None },
+    Role { name: "edit", part_of: &["admin"], rules: None },
+    Role { name: "view", part_of: &["edit"], rules: None },
     Role {
         name: "system:aggregate-to-admin",
         part_of: &["admin"],
-        allows: Content::Rules(&[
-            Objects {
-                group: "authorization.k8s.io",
-                resources: &["localsubjectaccessreviews"],
-                verbs: &["create"],
-            },
-            Objects { group: GROUP, resources: &["rolebindings", "roles"], verbs: ALL },
+        rules: Some(&[
+            allow(&["create"], "authorization.k8s.io", &["localsubjectaccessreviews"]),
+            allow(ALL, GROUP, &["rolebindings", "roles"]),
         ]),
     },
     Role {
         name: "system:aggregate-to-edit",
         part_of: &["edit"],
-        allows: Content::Rules(&[
-            Objects {
-                group: "",
-                resources: &[
-                    "pods/attach",
-                    "pods/exec",
-                    "pods/portforward",
-                    "pods/proxy",
-                    "secrets",
-                    "services/proxy",
-                ],
-                verbs: READ,
-            },
-            Objects { group: "", resources: &["serviceaccounts"], verbs: &["impersonate"] },
-            Objects {
-                group: "",
-                resources: &["pods", "pods/attach", "pods/exec", "pods/portforward", "pods/proxy"],
-                verbs: WRITE,
-            },
-            Objects { group: "", resources: &["pods/eviction"], verbs: &["create"] },
-            Objects {
-                group: "",
-                resources: &[
+        rules: Some(&[
+            allow(
+                READ,
+                "",
+                &["pods/attach", "pods/exec", "pods/portforward", "pods/proxy", "secrets", "services/proxy"],
+            ),
+            allow(&["impersonate"], "", &["serviceaccounts"]),
+            allow(WRITE, "", &["pods", "pods/attach", "pods/exec", "pods/portforward", "pods/proxy"]),
+            allow(&["create"], "", &["pods/eviction"]),
+            allow(
+                WRITE,
+                "",
+                &[
                     "configmaps",
                     "events",
                     "persistentvolumeclaims",
@@ -104,12 +92,12 @@ static ROLES: &[Role] = &[
                     "services",
                     "services/proxy",
                 ],
-                verbs: WRITE,
-            },
-            Objects { group: "", resources: &["serviceaccounts/token"], verbs: &["create"] },
-            Objects {
-                group: "apps",
-                resources: &[
+            ),
+            allow(&["create"], "", &["serviceaccounts/token"]),
+            allow(
+                WRITE,
+                "apps",
+                &[
                     "daemonsets",
                     "deployments",
                     "deployments/rollback",
@@ -119,13 +107,13 @@ static ROLES: &[Role] = &[
                     "statefulsets",
                     "statefulsets/scale",
                 ],
-                verbs: WRITE,
-            },
-            Objects { group: "autoscaling", resources: &["horizontalpodautoscalers"], verbs: WRITE },
-            Objects { group: "batch", resources: &["cronjobs", "jobs"], verbs: WRITE },
-            Objects {
-                group: "extensions",
-                resources: &[
+            ),
+            allow(WRITE, "autoscaling", &["horizontalpodautoscalers"]),
+            allow(WRITE, "batch", &["cronjobs", "jobs"]),
+            allow(
+                WRITE,
+                "extensions",
+                &[
                     "daemonsets",
                     "deployments",
                     "deployments/rollback",
@@ -136,24 +124,20 @@ static ROLES: &[Role] = &[
                     "replicasets/scale",
                     "replicationcontrollers/scale",
                 ],
-                verbs: WRITE,
-            },
-            Objects { group: "policy", resources: &["poddisruptionbudgets"], verbs: WRITE },
-            Objects {
-                group: "networking.k8s.io",
-                resources: &["ingresses", "networkpolicies"],
-                verbs: WRITE,
-            },
-            Objects { group: "coordination.k8s.io", resources: &["leases"], verbs: ALL },
+            ),
+            allow(WRITE, "policy", &["poddisruptionbudgets"]),
+            allow(WRITE, "networking.k8s.io", &["ingresses", "networkpolicies"]),
+            allow(ALL, "coordination.k8s.io", &["leases"]),
         ]),
     },
     Role {
         name: "system:aggregate-to-view",
         part_of: &["view"],
-        allows: Content::Rules(&[
-            Objects {
-                group: "",
-                resources: &[
+        rules: Some(&[
+            allow(
+                READ,
+                "",
+                &[
                     "configmaps",
                     "endpoints",
                     "persistentvolumeclaims",
@@ -165,11 +149,11 @@ static ROLES: &[Role] = &[
                     "services",
                     "services/status",
                 ],
-                verbs: READ,
-            },
-            Objects {
-                group: "",
-                resources: &[
+            ),
+            allow(
+                READ,
+                "",
+                &[
                     "bindings",
                     "events",
                     "limitranges",
@@ -180,13 +164,13 @@ static ROLES: &[Role] = &[
                     "resourcequotas",
                     "resourcequotas/status",
                 ],
-                verbs: READ,
-            },
-            Objects { group: "", resources: &["namespaces"], verbs: READ },
-            Objects { group: "discovery.k8s.io", resources: &["endpointslices"], verbs: READ },
-            Objects {
-                group: "apps",
-                resources: &[
+            ),
+            allow(READ, "", &["namespaces"]),
+            allow(READ, "discovery.k8s.io", &["endpointslices"]),
+            allow(
+                READ,
+                "apps",
+                &[
                     "controllerrevisions",
                     "daemonsets",
                     "daemonsets/status",
@@ -200,21 +184,13 @@ static ROLES: &[Role] = &[
                     "statefulsets/scale",
                     "statefulsets/status",
                 ],
-                verbs: READ,
-            },
-            Objects {
-                group: "autoscaling",
-                resources: &["horizontalpodautoscalers", "horizontalpodautoscalers/status"],
-                verbs: READ,
-            },
-            Objects {
-                group: "batch",
-                resources: &["cronjobs", "cronjobs/status", "jobs", "jobs/status"],
-                verbs: READ,
-            },
-            Objects {
-                group: "extensions",
-                resources: &[
+            ),
+            allow(READ, "autoscaling", &["horizontalpodautoscalers", "horizontalpodautoscalers/status"]),
+            allow(READ, "batch", &["cronjobs", "cronjobs/status", "jobs", "jobs/status"]),
+            allow(
+                READ,
+                "extensions",
+                &[
                     "daemonsets",
                     "daemonsets/status",
                     "deployments",
@@ -228,130 +204,91 @@ static ROLES: &[Role] = &[
                     "replicasets/status",
                     "replicationcontrollers/scale",
                 ],
-                verbs: READ,
-            },
-            Objects {
-                group: "policy",
-                resources: &["poddisruptionbudgets", "poddisruptionbudgets/status"],
-                verbs: READ,
-            },
-            Objects {
-                group: "networking.k8s.io",
-                resources: &["ingresses", "ingresses/status", "networkpolicies"],
-                verbs: READ,
-            },
+            ),
+            allow(READ, "policy", &["poddisruptionbudgets", "poddisruptionbudgets/status"]),
+            allow(READ, "networking.k8s.io", &["ingresses", "ingresses/status", "networkpolicies"]),
         ]),
     },
     Role {
         name: "system:aggregated-metrics-reader",
         part_of: &["view"],
-        allows: Content::Rules(&[Objects {
-            group: "metrics.k8s.io",
-            resources: &["nodes", "pods"],
-            verbs: READ,
-        }]),
+        rules: Some(&[allow(READ, "metrics.k8s.io", &["nodes", "pods"])]),
     },
     Role {
         name: "gaggle:aggregate-to-view",
         part_of: &["view"],
-        allows: Content::Rules(&[
-            Paths {
-                paths: &["/gaggle/v1/images", "/gaggle/v1/status", "/gaggle/v1/storage"],
-                verbs: &["get"],
-            },
-            Objects { group: "", resources: &["nodes"], verbs: READ },
-            Objects { group: "metrics.k8s.io", resources: &["nodes"], verbs: READ },
-            Paths { paths: &["/gaggle/v1/usage"], verbs: &["get"] },
+        rules: Some(&[
+            allow_paths(&["get"], &["/gaggle/v1/images", "/gaggle/v1/status", "/gaggle/v1/storage"]),
+            allow(READ, "", &["nodes"]),
+            allow(READ, "metrics.k8s.io", &["nodes"]),
+            allow_paths(&["get"], &["/gaggle/v1/usage"]),
         ]),
     },
     Role {
         name: "gaggle:autoscaling-view",
         part_of: &["view"],
-        allows: Content::Rules(&[
-            Objects { group: "autoscaling.k8s.io", resources: &["verticalpodautoscalers"], verbs: READ },
-            Objects { group: "usage.gaggle.dev", resources: &["totals"], verbs: READ },
+        rules: Some(&[
+            allow(READ, "autoscaling.k8s.io", &["verticalpodautoscalers"]),
+            allow(READ, "usage.gaggle.dev", &["totals"]),
         ]),
     },
     Role {
         name: "gaggle:autoscaling-edit",
         part_of: &["edit"],
-        allows: Content::Rules(&[
-            Objects { group: "autoscaling.k8s.io", resources: &["verticalpodautoscalers"], verbs: WRITE },
-            Objects { group: "", resources: &["pods/resize"], verbs: &["get", "patch", "update"] },
+        rules: Some(&[
+            allow(WRITE, "autoscaling.k8s.io", &["verticalpodautoscalers"]),
+            allow(&["get", "patch", "update"], "", &["pods/resize"]),
         ]),
     },
     Role {
         name: "gaggle:volume-files",
         part_of: &["edit"],
-        allows: Content::Rules(&[Objects {
-            group: "",
-            resources: &["persistentvolumeclaims/files"],
-            verbs: &["delete", "get", "update"],
-        }]),
+        rules: Some(&[allow(&["delete", "get", "update"], "", &["persistentvolumeclaims/files"])]),
     },
     Role {
         name: "gaggle:volume-source",
         part_of: &["edit"],
-        allows: Content::Rules(&[Objects {
-            group: "",
-            resources: &["persistentvolumeclaims/source"],
-            verbs: &["get"],
-        }]),
+        rules: Some(&[allow(&["get"], "", &["persistentvolumeclaims/source"])]),
     },
     Role {
         name: "gaggle:workflows-view",
         part_of: &["view"],
-        allows: Content::Rules(&[Objects {
-            group: "argoproj.io",
-            resources: &["cronworkflows", "workflows", "workflowtemplates"],
-            verbs: READ,
-        }]),
+        rules: Some(&[allow(READ, "argoproj.io", &["cronworkflows", "workflows", "workflowtemplates"])]),
     },
     Role {
         name: "gaggle:workflows-edit",
         part_of: &["edit"],
-        allows: Content::Rules(&[
-            Objects {
-                group: "argoproj.io",
-                resources: &["cronworkflows", "workflows", "workflowtemplates"],
-                verbs: WRITE,
-            },
-            Objects { group: "argoproj.io", resources: &["workflows/artifacts"], verbs: &["get"] },
+        rules: Some(&[
+            allow(WRITE, "argoproj.io", &["cronworkflows", "workflows", "workflowtemplates"]),
+            allow(&["get"], "argoproj.io", &["workflows/artifacts"]),
         ]),
     },
     Role {
         name: "system:auth-delegator",
         part_of: &[],
-        allows: Content::Rules(&[
-            Objects { group: "authentication.k8s.io", resources: &["tokenreviews"], verbs: &["create"] },
-            Objects {
-                group: "authorization.k8s.io",
-                resources: &["subjectaccessreviews"],
-                verbs: &["create"],
-            },
+        rules: Some(&[
+            allow(&["create"], "authentication.k8s.io", &["tokenreviews"]),
+            allow(&["create"], "authorization.k8s.io", &["subjectaccessreviews"]),
         ]),
     },
     Role {
         name: "system:basic-user",
         part_of: &[],
-        allows: Content::Rules(&[
-            Objects {
-                group: "authorization.k8s.io",
-                resources: &["selfsubjectaccessreviews", "selfsubjectrulesreviews"],
-                verbs: &["create"],
-            },
-            Objects {
-                group: "authentication.k8s.io",
-                resources: &["selfsubjectreviews"],
-                verbs: &["create"],
-            },
+        rules: Some(&[
+            allow(
+                &["create"],
+                "authorization.k8s.io",
+                &["selfsubjectaccessreviews", "selfsubjectrulesreviews"],
+            ),
+            allow(&["create"], "authentication.k8s.io", &["selfsubjectreviews"]),
         ]),
     },
     Role {
         name: "system:discovery",
         part_of: &[],
-        allows: Content::Rules(&[Paths {
-            paths: &[
+        rules: Some(&[allow_paths(
+            &["get"],
+            &[
                 "/api",
                 "/api/*",
                 "/apis",
@@ -364,57 +301,49 @@ static ROLES: &[Role] = &[
                 "/version",
                 "/version/",
             ],
-            verbs: &["get"],
-        }]),
+        )]),
     },
     Role {
         name: "system:kube-scheduler",
         part_of: &[],
-        allows: Content::Rules(&[
-            Objects { group: "", resources: &["events"], verbs: TELL },
-            Objects { group: "events.k8s.io", resources: &["events"], verbs: TELL },
-            Objects { group: "coordination.k8s.io", resources: &["leases"], verbs: &["create"] },
+        rules: Some(&[
+            allow(TELL, "", &["events"]),
+            allow(TELL, "events.k8s.io", &["events"]),
+            allow(&["create"], "coordination.k8s.io", &["leases"]),
             Named {
                 name: "kube-scheduler",
                 group: "coordination.k8s.io",
                 resource: "leases",
                 verbs: &["get", "update"],
             },
-            Objects { group: "", resources: &["nodes"], verbs: READ },
-            Objects { group: "", resources: &["pods"], verbs: &["delete", "get", "list", "watch"] },
-            Objects { group: "", resources: &["bindings", "pods/binding"], verbs: &["create"] },
-            Objects { group: "", resources: &["pods/status"], verbs: &["patch", "update"] },
-            Objects {
-                group: "",
-                resources: &[
+            allow(READ, "", &["nodes"]),
+            allow(&["delete", "get", "list", "watch"], "", &["pods"]),
+            allow(&["create"], "", &["bindings", "pods/binding"]),
+            allow(&["patch", "update"], "", &["pods/status"]),
+            allow(
+                READ,
+                "",
+                &[
                     "namespaces",
                     "persistentvolumeclaims",
                     "persistentvolumes",
                     "replicationcontrollers",
                     "services",
                 ],
-                verbs: READ,
-            },
-            Objects { group: "apps", resources: &["replicasets", "statefulsets"], verbs: READ },
-            Objects { group: "policy", resources: &["poddisruptionbudgets"], verbs: READ },
-            Objects { group: "authentication.k8s.io", resources: &["tokenreviews"], verbs: &["create"] },
-            Objects {
-                group: "authorization.k8s.io",
-                resources: &["subjectaccessreviews"],
-                verbs: &["create"],
-            },
-            Objects {
-                group: "storage.k8s.io",
-                resources: &["csidrivers", "csinodes", "csistoragecapacities"],
-                verbs: READ,
-            },
+            ),
+            allow(READ, "apps", &["replicasets", "statefulsets"]),
+            allow(READ, "policy", &["poddisruptionbudgets"]),
+            allow(&["create"], "authentication.k8s.io", &["tokenreviews"]),
+            allow(&["create"], "authorization.k8s.io", &["subjectaccessreviews"]),
+            allow(READ, "storage.k8s.io", &["csidrivers", "csinodes", "csistoragecapacities"]),
         ]),
     },
     Role {
         name: "system:monitoring",
         part_of: &[],
-        allows: Content::Rules(&[Paths {
-            paths: &[
+        rules: Some(&[allow_paths(
+            &["get"],
+            &[
                 "/healthz",
                 "/healthz/*",
                 "/livez",
@@ -424,57 +353,41 @@ static ROLES: &[Role] = &[
                 "/readyz",
                 "/readyz/*",
             ],
-            verbs: &["get"],
-        }]),
+        )]),
     },
     Role {
         name: "system:node-problem-detector",
         part_of: &[],
-        allows: Content::Rules(&[
-            Objects { group: "", resources: &["nodes"], verbs: &["get"] },
-            Objects { group: "", resources: &["nodes/status"], verbs: &["patch"] },
-            Objects { group: "", resources: &["events"], verbs: TELL },
-            Objects { group: "events.k8s.io", resources: &["events"], verbs: TELL },
+        rules: Some(&[
+            allow(&["get"], "", &["nodes"]),
+            allow(&["patch"], "", &["nodes/status"]),
+            allow(TELL, "", &["events"]),
+            allow(TELL, "events.k8s.io", &["events"]),
         ]),
     },
     Role {
         name: "system:persistent-volume-provisioner",
         part_of: &[],
-        allows: Content::Rules(&[
-            Objects {
-                group: "",
-                resources: &["persistentvolumes"],
-                verbs: &["create", "delete", "get", "list", "watch"],
-            },
-            Objects {
-                group: "",
-                resources: &["persistentvolumeclaims"],
-                verbs: &["get", "list", "update", "watch"],
-            },
-            Objects { group: "storage.k8s.io", resources: &["storageclasses"], verbs: READ },
-            Objects { group: "", resources: &["events"], verbs: &["watch"] },
-            Objects { group: "", resources: &["events"], verbs: TELL },
-            Objects { group: "events.k8s.io", resources: &["events"], verbs: TELL },
+        rules: Some(&[
+            allow(&["create", "delete", "get", "list", "watch"], "", &["persistentvolumes"]),
+            allow(&["get", "list", "update", "watch"], "", &["persistentvolumeclaims"]),
+            allow(READ, "storage.k8s.io", &["storageclasses"]),
+            allow(&["watch"], "", &["events"]),
+            allow(TELL, "", &["events"]),
+            allow(TELL, "events.k8s.io", &["events"]),
         ]),
     },
     Role {
         name: "system:public-info-viewer",
         part_of: &[],
-        allows: Content::Rules(&[Paths {
-            paths: &["/healthz", "/livez", "/readyz", "/version", "/version/"],
-            verbs: &["get"],
-        }]),
+        rules: Some(&[allow_paths(&["get"], &["/healthz", "/livez", "/readyz", "/version", "/version/"])]),
     },
     Role {
         name: "system:volume-scheduler",
         part_of: &[],
-        allows: Content::Rules(&[
-            Objects {
-                group: "",
-                resources: &["persistentvolumeclaims", "persistentvolumes"],
-                verbs: READ_AND_UPDATE,
-            },
-            Objects { group: "storage.k8s.io", resources: &["storageclasses"], verbs: READ },
+        rules: Some(&[
+            allow(READ_AND_UPDATE, "", &["persistentvolumeclaims", "persistentvolumes"]),
+            allow(READ, "storage.k8s.io", &["storageclasses"]),
         ]),
     },
 ];
@@ -499,10 +412,8 @@ pub(super) fn is_ours(key: &Key) -> bool {
 
 pub(super) fn roles() -> impl Iterator<Item = ClusterRole> {
     ROLES.iter().map(|role| {
-        let (rules, aggregation_rule) = match &role.allows {
-            Content::Rules(rules) => (Some(rules.iter().map(rule).collect()), None),
-            Content::Parts(name) => (None, Some(parts_of(name))),
-        };
+        let rules = role.rules.map(|rules| rules.iter().map(rule).collect());
+        let aggregation_rule = role.rules.is_none().then(|| parts_of(role.name));
         let labels = role.part_of.iter().map(|name| (part_label(name), "true".to_owned()));
         ClusterRole { metadata: metadata(role.name, labels), rules, aggregation_rule }
     })
