@@ -284,10 +284,8 @@ fn full_a_slow_registry_shows_progress_and_a_private_one_gets_credentials() {
         .ok()?;
         let patch = r#"{"imagePullSecrets": [{"name": "regcred"}]}"#;
         one.kubectl(&format!("patch serviceaccount default -p '{patch}'"))?.ok()?;
-        let third = one.run_pod(
-            &pod_on("third", Some("d1"), &name, "sleep 100000").replace("IfNotPresent", "Always"),
-            "Running",
-        )?;
+        let always = pod_on("third", Some("d1"), &name, "sleep 100000").replace("IfNotPresent", "Always");
+        let third = one.run_pod(&always, "Running")?;
         ensure!(third["spec"]["imagePullSecrets"][0]["name"] == "regcred", "{}", third["spec"]);
         let told = events(one, "third")?;
         ensure!(told.iter().any(|(_, message)| message.starts_with("Successfully pulled")), "{told:?}");

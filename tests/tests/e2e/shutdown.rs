@@ -207,8 +207,7 @@ fn full_nodes_stop_and_start_in_any_order() {
         for evening in evenings {
             evening.iter().try_for_each(|nodes| bench.each_of(nodes, Desktop::stop_daemon))?;
             bench.each_of(&[1, 3], Desktop::restart_daemon)?;
-            bench
-                .eventually(SOON, "two of three to have quorum", || Ok(bench.desktop(3).status()?.quorum))?;
+            eventually(SOON, "two of three to have quorum", || Ok(bench.desktop(3).status()?.quorum))?;
             bench.desktop(2).restart_daemon()?;
             bench.assembled(&[1, 2, 3])?;
         }

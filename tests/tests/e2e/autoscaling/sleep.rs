@@ -64,7 +64,7 @@ impl<'a> Room<'a> {
                     node.resume()?;
                 }
             }
-            Ok(done(self)?)
+            done(self)
         })
     }
 

@@ -86,10 +86,8 @@ fn full_equal_digests_are_one_build_in_both_stores() -> Result<()> {
             Ok(Some(()))
         })?;
 
-        client.run_pod(
-            &pod_on("always", Some("d3"), &copied, "true").replace("IfNotPresent", "Always"),
-            "Succeeded",
-        )?;
+        let always = pod_on("always", Some("d3"), &copied, "true").replace("IfNotPresent", "Always");
+        client.run_pod(&always, "Succeeded")?;
         let saved: u64 = new.exec(&format!("docker save {copied} | wc -c"))?.ok()?.trim().parse()?;
         ensure!(saved > 1 << 20, "after a pull, the copy is saved as {saved} bytes");
 

@@ -5,7 +5,7 @@ mod faults;
 mod workloads;
 
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Outcome, Running, on_bench, poll};
+use gaggle_lab::bench::{Bench, Outcome, Running, eventually, on_bench, poll};
 use gaggle_lab::testing::kube::SOON;
 use serde_json::Value;
 use std::fs;

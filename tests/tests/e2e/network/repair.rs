@@ -118,7 +118,7 @@ fn a_desktop_without_forwarding_routes_only_for_pods(bench: &Bench) -> Result<()
     ensure!(two.exec("sysctl -n net.ipv4.ip_forward")?.ok()?.trim() == "0");
 
     two.exec("sysctl -qw net.ipv4.ip_forward=1")?.ok()?;
-    eventually(SOON, "the owner's own forwarding to work", || Ok(is_router()?))?;
+    eventually(SOON, "the owner's own forwarding to work", is_router)?;
     two.exec("sysctl -qw net.ipv4.ip_forward=0")?.ok()?;
     pods_talk(bench)
 }
