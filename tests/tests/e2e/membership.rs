@@ -1,7 +1,7 @@
 //! Who belongs, who is alive, and who is removed for good.
 
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, ClusterStatus, Desktop, on_bench};
+use gaggle_lab::bench::{Desktop, on_bench};
 use gaggle_lab::testing::kube::{RECOVERS, SOON};
 use std::time::{Duration, Instant};
 
@@ -13,17 +13,13 @@ fn deaths(desktop: &Desktop) -> usize {
     desktop.daemon_log().matches(DEAD).count()
 }
 
-fn follower(bench: &Bench, cluster: &ClusterStatus) -> Result<usize> {
-    let found = bench.desktops().iter().find(|desktop| Some(desktop.name()) != cluster.leader);
-    found.map(Desktop::index).ok_or_else(|| anyhow::anyhow!("everybody leads: {cluster:?}"))
-}
-
 #[test]
 fn a_starved_desktop_is_not_taken_for_dead_and_takes_nobody_for_dead() {
     const STARVES: Duration = Duration::from_secs(20);
     on_bench(3, |bench| {
         let cluster = bench.up()?;
-        let victim = follower(bench, &cluster)?;
+        let (_, others) = bench.leader_and_others(&cluster)?;
+        let victim = others[0].index();
         let witness = bench.desktop(if victim == 1 { 2 } else { 1 });
         let before: Vec<usize> = bench.desktops().iter().map(deaths).collect();
         // What is left of one CPU is fought over.
@@ -51,7 +47,8 @@ fn a_starved_desktop_is_not_taken_for_dead_and_takes_nobody_for_dead() {
 fn full_a_suspended_desktop_is_dead_to_others_and_takes_nobody_for_dead_when_it_wakes() {
     on_bench(3, |bench| {
         let cluster = bench.up()?;
-        let victim = follower(bench, &cluster)?;
+        let (_, others) = bench.leader_and_others(&cluster)?;
+        let victim = others[0].index();
         let witness = bench.desktop(if victim == 1 { 2 } else { 1 });
         let (sleeper, before) = (bench.desktop(victim), deaths(bench.desktop(victim)));
         sleeper.suspend()?;

@@ -100,10 +100,14 @@ fn moved(bench: &Bench, asked: &Desktop, pod: &str, from: &str) -> Result<()> {
     })
 }
 
-fn on_desktop(pods: &[serde_json::Value], desktop: &str) -> Result<String> {
+/// Runs three replicas of the StatefulSet `db`. Returns the directory that they write to, and the name of the pod on `desktop`.
+fn run_db(bench: &Bench, asked: &Desktop, desktop: &str) -> Result<(PathBuf, String)> {
+    let out = shared(bench, "identities")?;
+    asked.apply(&stateful_set("db", 3, &out))?;
+    let pods = asked.replicas("db", 3, SOON)?;
     let pod = pods.iter().find(|pod| node_of(pod) == desktop);
-    let pod = pod.with_context(|| format!("no pod on {desktop}: {}", summary(pods)))?;
-    Ok(pod["metadata"]["name"].as_str().unwrap_or_default().to_owned())
+    let pod = pod.with_context(|| format!("no pod on {desktop}: {}", summary(&pods)))?;
+    Ok((out, pod["metadata"]["name"].as_str().unwrap_or_default().to_owned()))
 }
 
 #[test]
@@ -141,10 +145,7 @@ fn a_long_task_outlasts_a_short_outage_and_moves_after_a_long_one() {
 fn an_identity_never_runs_on_both_sides_of_a_cut() {
     on_cluster(3, |bench| {
         let one = bench.desktop(1);
-        let out = shared(bench, "identities")?;
-        one.apply(&stateful_set("db", 3, &out))?;
-        let pods = one.replicas("db", 3, SOON)?;
-        let alone = on_desktop(&pods, "d3")?;
+        let (out, alone) = run_db(bench, one, "d3")?;
         bench.cut(&[&[1, 2], &[3]])?;
         poll_for_text(SOON, &["IdentityHeld", "may still run it"], || {
             one.kubectl(&format!("describe pod {alone}"))?.ok()
@@ -165,10 +166,7 @@ fn full_a_desktop_that_slept_stops_its_identity_before_anything_else() {
         let status = bench.up()?;
         let (awake, others) = bench.leader_and_others(&status)?;
         let sleeper = others[0];
-        let out = shared(bench, "identities")?;
-        awake.apply(&stateful_set("db", 3, &out))?;
-        let pods = awake.replicas("db", 3, SOON)?;
-        let asleep = on_desktop(&pods, &sleeper.name())?;
+        let (out, asleep) = run_db(bench, awake, &sleeper.name())?;
         sleeper.suspend()?;
         moved(bench, awake, &asleep, &sleeper.name())?;
         let woken: f64 =
@@ -268,10 +266,7 @@ fn full_a_power_cut_costs_an_identity_no_more_than_the_hold() {
         let status = bench.up()?;
         let (asked, others) = bench.leader_and_others(&status)?;
         let victim = others[0];
-        let out = shared(bench, "identities")?;
-        asked.apply(&stateful_set("db", 3, &out))?;
-        let pods = asked.replicas("db", 3, SOON)?;
-        let lost = on_desktop(&pods, &victim.name())?;
+        let (out, lost) = run_db(bench, asked, &victim.name())?;
         victim.power_cut()?;
         let began = std::time::Instant::now();
         moved(bench, asked, &lost, &victim.name())?;
@@ -295,10 +290,7 @@ fn never_twice_although(fails: fn(&Desktop) -> Result<()>, comes_back: fn(&Deskt
         let status = bench.up()?;
         let (asked, others) = bench.leader_and_others(&status)?;
         let victim = others[0];
-        let out = shared(bench, "identities")?;
-        asked.apply(&stateful_set("db", 3, &out))?;
-        let pods = asked.replicas("db", 3, SOON)?;
-        let lost = on_desktop(&pods, &victim.name())?;
+        let (out, lost) = run_db(bench, asked, &victim.name())?;
         fails(victim)?;
         moved(bench, asked, &lost, &victim.name())?;
         never_twice(&out)?;
@@ -341,10 +333,7 @@ fn full_a_daemon_that_is_soon_back_keeps_its_identity_and_has_one_guard() {
         let status = bench.up()?;
         let (asked, others) = bench.leader_and_others(&status)?;
         let victim = others[0];
-        let out = shared(bench, "identities")?;
-        asked.apply(&stateful_set("db", 3, &out))?;
-        let pods = asked.replicas("db", 3, SOON)?;
-        let kept = on_desktop(&pods, &victim.name())?;
+        let (out, kept) = run_db(bench, asked, &victim.name())?;
         // Whoever was killed or stands down is seen for a moment still.
         let one_guard_but = |before: Option<u32>, why: &str| {
             bench.wait_until(SOON, why, || {
