@@ -372,14 +372,8 @@ impl AsyncFilesystem for FileSystem {
         pid: u32,
         non_blocking: bool,
     ) -> Result<()> {
-        self.lock(
-            context,
-            ino,
-            handle,
-            self.lock_of(LockFamily::Posix, owner, start..=end, kind, pid),
-            non_blocking,
-        )
-        .await
+        let lock = self.lock_of(LockFamily::Posix, owner, start..=end, kind, pid);
+        self.lock(context, ino, handle, lock, non_blocking).await
     }
 
     async fn flock(
@@ -392,14 +386,8 @@ impl AsyncFilesystem for FileSystem {
         pid: u32,
         non_blocking: bool,
     ) -> Result<()> {
-        self.lock(
-            context,
-            ino,
-            handle,
-            self.lock_of(LockFamily::Flock, owner, 0..=u64::MAX, kind, pid),
-            non_blocking,
-        )
-        .await
+        let lock = self.lock_of(LockFamily::Flock, owner, 0..=u64::MAX, kind, pid);
+        self.lock(context, ino, handle, lock, non_blocking).await
     }
 
     /// If the directory has been replaced, the kernel then looks its name up again.
