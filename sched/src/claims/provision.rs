@@ -67,7 +67,7 @@ fn create(
     now: &Time,
 ) -> Vec<Write> {
     let owner_uid = claim.object.uid();
-    let uid = Origin { owner_uid, purpose: "volume", ordinal: 0, revision: store.revision() }.uid();
+    let uid = Origin::of(store, owner_uid, "volume").uid();
     let mut volume = json!({
         "apiVersion": "v1",
         "kind": "PersistentVolume",

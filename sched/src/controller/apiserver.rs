@@ -180,7 +180,7 @@ where
     let key = Key::of::<T>(NAMESPACE, KUBERNETES);
     let Some(there) = store.get(&key) else {
         let purpose = key.resource.as_str();
-        let origin = Origin { owner_uid: KUBERNETES, purpose, ordinal: 0, revision: store.revision() };
+        let origin = Origin::of(store, KUBERNETES, purpose);
         let metadata = wanted.metadata_mut();
         metadata.name = Some(key.name.clone());
         metadata.namespace = Some(key.namespace.clone());

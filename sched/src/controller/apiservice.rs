@@ -111,8 +111,7 @@ fn wanted(store: &Store) -> BTreeMap<String, Registration<'_>> {
 
 impl Registration<'_> {
     fn object(&self, store: &Store, name: &str, now: &Time) -> APIService {
-        let origin =
-            Origin { owner_uid: name, purpose: "apiservice", ordinal: 0, revision: store.revision() };
+        let origin = Origin::of(store, name, "apiservice");
         let available = APIServiceCondition {
             type_: "Available".into(),
             status: "True".into(),
@@ -122,11 +121,8 @@ impl Registration<'_> {
         };
         APIService {
             metadata: ObjectMeta {
-                name: Some(name.to_owned()),
-                uid: Some(origin.uid()),
-                creation_timestamp: Some(now.clone()),
                 labels: Some([(MANAGED.to_owned(), self.managed.to_owned())].into()),
-                ..ObjectMeta::default()
+                ..origin.metadata(name, now)
             },
             spec: Some(APIServiceSpec {
                 group: Some(self.group.to_owned()).filter(|group| !group.is_empty()),

@@ -55,18 +55,15 @@ pub(super) fn claim_from_template(
     (metadata, mut spec): (ObjectMeta, PersistentVolumeClaimSpec),
     now: &Time,
 ) -> PersistentVolumeClaim {
-    let origin = Origin { owner_uid, purpose: &key.name, ordinal: 0, revision: store.revision() };
+    let origin = Origin::of(store, owner_uid, &key.name);
     spec.volume_mode.get_or_insert_with(|| "Filesystem".into());
     let mut claim = PersistentVolumeClaim {
         metadata: ObjectMeta {
-            name: Some(key.name.clone()),
             namespace: Some(key.namespace.clone()),
-            uid: Some(origin.uid()),
-            creation_timestamp: Some(now.clone()),
             labels: metadata.labels,
             annotations: metadata.annotations,
             finalizers: Some(vec![claims::CLAIM_PROTECTION.into()]),
-            ..ObjectMeta::default()
+            ..origin.metadata(&key.name, now)
         },
         spec: Some(spec),
         status: Some(PersistentVolumeClaimStatus { phase: Some("Pending".into()), ..Default::default() }),

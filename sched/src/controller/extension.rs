@@ -48,15 +48,8 @@ impl Controller for ExtensionController {
             return plan;
         }
         let born = |name: &str| {
-            let origin =
-                Origin { owner_uid: NAMESPACE, purpose: name, ordinal: 0, revision: store.revision() };
-            ObjectMeta {
-                name: Some(name.to_owned()),
-                namespace: Some(NAMESPACE.to_owned()),
-                uid: Some(origin.uid()),
-                creation_timestamp: Some(now.clone()),
-                ..ObjectMeta::default()
-            }
+            let origin = Origin::of(store, NAMESPACE, name);
+            ObjectMeta { namespace: Some(NAMESPACE.to_owned()), ..origin.metadata(name, now) }
         };
         if store.get(&Key::of::<ConfigMap>(NAMESPACE, MAP)).is_none() {
             let data = [("client-ca-file".to_owned(), self.authority_pem.to_string())].into();

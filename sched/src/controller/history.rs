@@ -143,12 +143,7 @@ fn new<O: Historic>(
     revision: i64,
     now: &Time,
 ) -> ControllerRevision {
-    let origin = Origin {
-        owner_uid: owner.object.uid(),
-        purpose: "controllerrevision",
-        ordinal: 0,
-        revision: store.revision(),
-    };
+    let origin = Origin::of(store, owner.object.uid(), "controllerrevision");
     let mut labels =
         template.metadata.as_ref().and_then(|metadata| metadata.labels.clone()).unwrap_or_default();
     if let Some(hash) = hash_in(&owner.key.name, name) {
@@ -160,14 +155,11 @@ fn new<O: Historic>(
     });
     ControllerRevision {
         metadata: ObjectMeta {
-            name: Some(name.to_owned()),
             namespace: Some(owner.key.namespace.clone()),
-            uid: Some(origin.uid()),
-            creation_timestamp: Some(now.clone()),
             labels: Some(labels),
             annotations: annotations.filter(|annotations| !annotations.is_empty()),
             owner_references: Some(vec![owners::controller_reference(&**owner)]),
-            ..ObjectMeta::default()
+            ..origin.metadata(name, now)
         },
         data: Some(RawExtension(data)),
         revision,

@@ -3,9 +3,10 @@
 //! They are derived from what the store holds: the same input gives the same plan, on every leader. It must
 //! never know a clock or randomness.
 
-use crate::state::Revision;
+use crate::state::{Revision, Store};
 use crate::strings::clip;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
@@ -35,7 +36,22 @@ pub struct Origin<'a> {
     pub revision: Revision,
 }
 
-impl Origin<'_> {
+impl<'a> Origin<'a> {
+    /// The origin of the only object that its owner plans for this purpose at the store's revision.
+    pub(crate) fn of(store: &Store, owner_uid: &'a str, purpose: &'a str) -> Self {
+        Self { owner_uid, purpose, ordinal: 0, revision: store.revision() }
+    }
+
+    /// The metadata that every new object has: its name, UID and creation time.
+    pub(crate) fn metadata(&self, name: &str, now: &Time) -> ObjectMeta {
+        ObjectMeta {
+            name: Some(name.to_owned()),
+            uid: Some(self.uid()),
+            creation_timestamp: Some(now.clone()),
+            ..ObjectMeta::default()
+        }
+    }
+
     fn digest(&self, what: &str) -> [u8; 32] {
         let mut hasher = Sha256::new();
         for part in [what, self.owner_uid, self.purpose] {

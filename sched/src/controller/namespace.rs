@@ -68,15 +68,11 @@ fn found(store: &Store, now: &Time) -> Plan {
         if store.get(&Key::new(NAMESPACES, "", name)).is_some() {
             continue;
         }
-        let revision = store.revision();
-        let origin = Origin { owner_uid: name, purpose: "namespace", ordinal: 0, revision };
+        let origin = Origin::of(store, name, "namespace");
         plan.write(create(&Namespace {
             metadata: ObjectMeta {
-                name: Some(name.into()),
-                uid: Some(origin.uid()),
-                creation_timestamp: Some(now.clone()),
                 labels: Some([(NAME_LABEL.to_owned(), name.to_owned())].into()),
-                ..ObjectMeta::default()
+                ..origin.metadata(name, now)
             },
             spec: Some(NamespaceSpec { finalizers: Some(vec![FINALIZER.into()]) }),
             status: Some(NamespaceStatus { phase: Some("Active".into()), conditions: None }),

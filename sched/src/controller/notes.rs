@@ -89,16 +89,9 @@ fn write(store: &Store, key: Key, note: &Note, count: i32, now: &Time, node: &st
         });
         return Some(write.into());
     }
-    let revision = store.revision();
-    let uid = Origin { owner_uid: &key.name, purpose: &key.namespace, ordinal: 0, revision }.uid();
+    let metadata = Origin::of(store, &key.name, &key.namespace).metadata(&key.name, now);
     let event = Event {
-        metadata: ObjectMeta {
-            name: Some(key.name),
-            namespace: Some(key.namespace),
-            uid: Some(uid),
-            creation_timestamp: Some(now.clone()),
-            ..ObjectMeta::default()
-        },
+        metadata: ObjectMeta { namespace: Some(key.namespace), ..metadata },
         involved_object: reference(store, &note.about),
         reason: Some(note.reason.clone()),
         message: Some(clip(&note.message, MESSAGE_LIMIT).to_owned()),

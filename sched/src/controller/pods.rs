@@ -127,17 +127,14 @@ where
     let spec = template.spec.clone().unwrap_or_default();
     Pod {
         metadata: ObjectMeta {
-            name: Some(name),
             generate_name: Some(format!("{base}-")),
             namespace: Some(owner.key.namespace.clone()),
-            uid: Some(origin.uid()),
-            creation_timestamp: Some(now.clone()),
             generation: Some(1),
             owner_references: Some(vec![owners::controller_reference(&**owner)]),
             labels: metadata.labels,
             annotations: metadata.annotations,
             finalizers: metadata.finalizers,
-            ..ObjectMeta::default()
+            ..origin.metadata(&name, now)
         },
         spec: Some(spec),
         status: Some(PodStatus { phase: Some("Pending".into()), ..PodStatus::default() }),

@@ -38,16 +38,9 @@ impl Controller for PriorityClassController {
             if store.get(&Key::of::<PriorityClass>("", name)).is_some() {
                 continue;
             }
-            let origin =
-                Origin { owner_uid: name, purpose: "priorityclass", ordinal: 0, revision: store.revision() };
+            let origin = Origin::of(store, name, "priorityclass");
             plan.write(create(&PriorityClass {
-                metadata: ObjectMeta {
-                    name: Some(name.into()),
-                    uid: Some(origin.uid()),
-                    creation_timestamp: Some(now.clone()),
-                    generation: Some(1),
-                    ..ObjectMeta::default()
-                },
+                metadata: ObjectMeta { generation: Some(1), ..origin.metadata(name, now) },
                 value,
                 description: Some(description.into()),
                 preemption_policy: Some("PreemptLowerPriority".into()),

@@ -57,14 +57,8 @@ impl Controller for ServiceAccountController {
             return plan;
         }
         let born = |name: &str, purpose: &str| {
-            let origin = Origin { owner_uid: namespace, purpose, ordinal: 0, revision: store.revision() };
-            ObjectMeta {
-                name: Some(name.to_owned()),
-                namespace: Some(namespace.to_owned()),
-                uid: Some(origin.uid()),
-                creation_timestamp: Some(now.clone()),
-                ..ObjectMeta::default()
-            }
+            let origin = Origin::of(store, namespace, purpose);
+            ObjectMeta { namespace: Some(namespace.to_owned()), ..origin.metadata(name, now) }
         };
         if store.get(&Key::of::<ServiceAccount>(namespace, DEFAULT)).is_none() {
             let metadata = born(DEFAULT, "serviceaccount");

@@ -94,7 +94,7 @@ where
     let there = store.get(&key);
     if there.is_none() {
         let purpose = key.resource.as_str();
-        let origin = Origin { owner_uid: &key.name, purpose, ordinal: 0, revision: store.revision() };
+        let origin = Origin::of(store, &key.name, purpose);
         let mut object = object.clone();
         bootstrap::born(object.metadata_mut(), origin.uid(), now);
         plan.write(create(&object));

@@ -26,8 +26,7 @@ pub(super) fn job(
     now: &Time,
 ) -> Job {
     let name = name(&owner.key.name, at);
-    let origin =
-        Origin { owner_uid: owner.object.uid(), purpose: "job", ordinal: 0, revision: store.revision() };
+    let origin = Origin::of(store, owner.object.uid(), "job");
     let uid = origin.uid();
     let metadata = template.metadata.clone().unwrap_or_default();
     let mut annotations = metadata.annotations.unwrap_or_default();
@@ -38,15 +37,12 @@ pub(super) fn job(
     let labels = metadata.labels.filter(|labels| !labels.is_empty()).or_else(of_pods);
     Job {
         metadata: ObjectMeta {
-            name: Some(name),
             namespace: Some(owner.key.namespace.clone()),
-            uid: Some(uid),
-            creation_timestamp: Some(now.clone()),
             generation: Some(1),
             labels,
             annotations: Some(annotations),
             owner_references: Some(vec![owners::controller_reference(&**owner)]),
-            ..ObjectMeta::default()
+            ..origin.metadata(&name, now)
         },
         spec: Some(spec),
         status: Some(JobStatus::default()),

@@ -125,23 +125,15 @@ impl Work<'_> {
         let mut annotations = self.passed_on();
         annotations.insert(REVISION.into(), revision.into());
         annotate_size(&mut annotations, self.desired(), self.desired() + strategy::surge_of(&self.spec));
-        let origin = Origin {
-            owner_uid: self.deployment.object.uid(),
-            purpose: "replicaset",
-            ordinal: 0,
-            revision: self.store.revision(),
-        };
+        let origin = Origin::of(self.store, self.deployment.object.uid(), "replicaset");
         ReplicaSet {
             metadata: ObjectMeta {
-                name: Some(name.to_owned()),
                 namespace: Some(self.deployment.key.namespace.clone()),
-                uid: Some(origin.uid()),
-                creation_timestamp: Some(self.now.clone()),
                 generation: Some(1),
                 labels: Some(labels),
                 annotations: Some(annotations),
                 owner_references: Some(vec![owners::controller_reference(&*self.deployment)]),
-                ..ObjectMeta::default()
+                ..origin.metadata(name, self.now)
             },
             spec: Some(ReplicaSetSpec {
                 replicas: Some(replicas),

@@ -36,15 +36,12 @@ pub(super) fn renewed(store: &Store, node: &Node, now: &Time) -> Option<Write> {
     };
     let key = Key::of::<Lease>(NAMESPACE, name.as_str());
     let Some(there) = store.get(&key) else {
-        let origin = Origin { owner_uid: uid, purpose: "lease", ordinal: 0, revision: store.revision() };
+        let origin = Origin::of(store, uid, "lease");
         return Some(create(&Lease {
             metadata: ObjectMeta {
-                name: Some(key.name),
                 namespace: Some(key.namespace),
-                uid: Some(origin.uid()),
-                creation_timestamp: Some(now.clone()),
                 owner_references: Some(vec![owner]),
-                ..ObjectMeta::default()
+                ..origin.metadata(&key.name, now)
             },
             spec: Some(spec),
         }));

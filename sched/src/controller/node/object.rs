@@ -11,7 +11,7 @@ use crate::scheduler::EPHEMERAL_STORAGE;
 use crate::state::{Store, Write};
 use crate::strings::clip;
 use k8s_openapi::api::core::v1::{Node, NodeCondition, NodeSpec, NodeStatus, Taint};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -44,15 +44,8 @@ const LABEL_NAME_LIMIT: usize = 317;
 const LABEL_VALUE_LIMIT: usize = 63;
 
 pub(super) fn new_node(store: &Store, report: &NodeReport, now: &Time) -> Node {
-    let revision = store.revision();
-    let origin = Origin { owner_uid: &report.peer, purpose: "node", ordinal: 0, revision };
     let node = Node {
-        metadata: ObjectMeta {
-            name: Some(report.name.clone()),
-            uid: Some(origin.uid()),
-            creation_timestamp: Some(now.clone()),
-            ..ObjectMeta::default()
-        },
+        metadata: Origin::of(store, &report.peer, "node").metadata(&report.name, now),
         spec: Some(NodeSpec::default()),
         status: Some(NodeStatus::default()),
     };

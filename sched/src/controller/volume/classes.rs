@@ -34,16 +34,9 @@ impl Controller for StorageClassController {
             }
             _ => (LOCAL_DRIVER, "WaitForFirstConsumer", None),
         };
-        let origin =
-            Origin { owner_uid: &key.name, purpose: "storageclass", ordinal: 0, revision: store.revision() };
+        let origin = Origin::of(store, &key.name, "storageclass");
         plan.write(create(&StorageClass {
-            metadata: ObjectMeta {
-                name: Some(key.name.clone()),
-                uid: Some(origin.uid()),
-                creation_timestamp: Some(now.clone()),
-                annotations,
-                ..ObjectMeta::default()
-            },
+            metadata: ObjectMeta { annotations, ..origin.metadata(&key.name, now) },
             provisioner: provisioner.into(),
             reclaim_policy: Some("Delete".into()),
             volume_binding_mode: Some(mode.into()),
