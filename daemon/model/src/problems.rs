@@ -106,6 +106,13 @@ impl Problems {
         }
     }
 
+    /// The same for fields of the object's spec, which are written as errors name them: `ordinals.start`.
+    pub(crate) fn not_negative_in_spec(&mut self, object: &Value, fields: &[&str]) {
+        for field in fields {
+            self.not_negative(&format!("spec.{field}"), in_spec(object, field));
+        }
+    }
+
     /// Checks the form of a string.
     pub(crate) fn form(&mut self, field: &str, value: &str, check: impl Fn(&str) -> Result<(), String>) {
         if let Err(why) = check(value) {
@@ -152,4 +159,15 @@ impl Problems {
             self.invalid(field, new.unwrap_or(&Value::Null), "field is immutable");
         }
     }
+
+    /// Checks that an update leaves these fields of the spec as they are.
+    pub(crate) fn same_in_spec(&mut self, new: &Value, old: &Value, fields: &[&str]) {
+        for field in fields {
+            self.same(&format!("spec.{field}"), in_spec(new, field), in_spec(old, field));
+        }
+    }
+}
+
+fn in_spec<'a>(object: &'a Value, field: &str) -> Option<&'a Value> {
+    field.split('.').try_fold(&object["spec"], |parent, name| parent.get(name))
 }

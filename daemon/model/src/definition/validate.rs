@@ -213,24 +213,10 @@ fn selectable(field: &str, version: &Value, problems: &mut Problems) {
 
 /// What objects are stored under, and what clients have come to know.
 pub(crate) fn definition_update(new: &Value, old: &Value, problems: &mut Problems) {
-    for field in ["group", "names/plural"] {
-        let pointer = format!("/spec/{field}");
-        problems.same(
-            &format!("spec.{}", field.replace('/', ".")),
-            new.pointer(&pointer),
-            old.pointer(&pointer),
-        );
-    }
+    problems.same_in_spec(new, old, &["group", "names.plural"]);
     let is_established =
         |condition: &Value| text(condition, "/type") == "Established" && text(condition, "/status") == "True";
     if items(old, "/status/conditions").iter().any(is_established) {
-        for field in ["scope", "names/kind"] {
-            let pointer = format!("/spec/{field}");
-            problems.same(
-                &format!("spec.{}", field.replace('/', ".")),
-                new.pointer(&pointer),
-                old.pointer(&pointer),
-            );
-        }
+        problems.same_in_spec(new, old, &["scope", "names.kind"]);
     }
 }

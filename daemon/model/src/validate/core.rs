@@ -104,9 +104,7 @@ pub(crate) fn immutable_data(new: &Value, old: &Value, problems: &mut Problems) 
             }
         }
     }
-    if new.get("type") != old.get("type") {
-        problems.same("type", new.get("type"), old.get("type"));
-    }
+    problems.same("type", new.get("type"), old.get("type"));
 }
 
 pub(crate) fn namespace(object: &Value, problems: &mut Problems) {

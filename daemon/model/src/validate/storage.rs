@@ -222,10 +222,7 @@ pub(crate) fn driver(object: &Value, problems: &mut Problems) {
 }
 
 pub(crate) fn driver_update(new: &Value, old: &Value, problems: &mut Problems) {
-    for field in ["attachRequired", "volumeLifecycleModes"] {
-        let pointer = format!("/spec/{field}");
-        problems.same(&format!("spec.{field}"), new.pointer(&pointer), old.pointer(&pointer));
-    }
+    problems.same_in_spec(new, old, &["attachRequired", "volumeLifecycleModes"]);
 }
 
 pub(crate) fn node(object: &Value, problems: &mut Problems) {

@@ -12,14 +12,19 @@ fn deployment() -> Value {
     object
 }
 
+/// What is wrong with an object by one kind's rules.
+fn said_of(validate: fn(&Value, &mut Problems), object: Value) -> Vec<String> {
+    let mut problems = Problems::default();
+    validate(&object, &mut problems);
+    problems.into_causes().into_iter().map(|c| format!("{}: {}", c.field, c.message)).collect()
+}
+
 /// What is wrong with a good Deployment once `value` stands at `pointer`.
 fn wrong_with(pointer: &str, value: Value) -> Vec<String> {
     let mut object = deployment();
     let (parent, field) = pointer.rsplit_once('/').unwrap();
     object.pointer_mut(parent).unwrap()[field] = value;
-    let mut problems = Problems::default();
-    workload::deployment(&object, &mut problems);
-    problems.into_causes().into_iter().map(|c| format!("{}: {}", c.field, c.message)).collect()
+    said_of(workload::deployment, object)
 }
 
 #[test]
@@ -97,13 +102,7 @@ fn a_token_in_a_volume_has_a_place_and_a_life_that_can_be_renewed() {
     let wrong = |token: Value| {
         let spec =
             json!({"volumes": [{"name": "v", "projected": {"sources": [{"serviceAccountToken": token}]}}]});
-        let mut problems = Problems::default();
-        volume::check("volumes", &spec, &mut problems);
-        problems
-            .into_causes()
-            .into_iter()
-            .map(|cause| format!("{}: {}", cause.field, cause.message))
-            .collect::<Vec<_>>()
+        said_of(|spec, problems| _ = volume::check("volumes", spec, problems), spec)
     };
     let at = "volumes[0].projected.sources[0].serviceAccountToken";
     assert!(wrong(json!({"path": "token", "expirationSeconds": 600})).is_empty());
@@ -174,9 +173,7 @@ fn a_daemon_set_rolls_in_one_of_two_ways() {
         object["spec"] = json!({"selector": object["spec"]["selector"], "template": object["spec"]["template"],
             "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": rolling}});
         defaults::daemon_set(&mut object);
-        let mut problems = Problems::default();
-        workload::daemon_set(&object, &mut problems);
-        problems.into_causes().into_iter().map(|c| format!("{}: {}", c.field, c.message)).collect::<Vec<_>>()
+        said_of(workload::daemon_set, object)
     };
     let at = "spec.updateStrategy.rollingUpdate";
     assert!(wrong(json!({})).is_empty() && wrong(json!({"maxSurge": "50%", "maxUnavailable": 0})).is_empty());
@@ -209,9 +206,7 @@ fn a_jobs_own_rules_are_checked_in_kubernetes_words() {
             object["spec"][field] = value.clone();
         }
         defaults::job(&mut object);
-        let mut problems = Problems::default();
-        workload::job(&object, &mut problems);
-        problems.into_causes().into_iter().map(|c| format!("{}: {}", c.field, c.message)).collect::<Vec<_>>()
+        said_of(workload::job, object)
     };
     let fails = |rule: Value| wrong(json!({"podFailurePolicy": {"rules": [rule]}}));
     let succeeds = |rule: Value| wrong(json!({"successPolicy": {"rules": [rule]}}));
@@ -322,9 +317,7 @@ fn a_cron_job_is_told_what_its_schedule_lacks() {
                 "containers": [{"name": "a", "image": "b"}]}}}}}});
         object["spec"][field] = value;
         defaults::cron_job(&mut object);
-        let mut problems = Problems::default();
-        workload::cron_job(&object, &mut problems);
-        problems.into_causes().into_iter().map(|c| format!("{}: {}", c.field, c.message)).collect::<Vec<_>>()
+        said_of(workload::cron_job, object)
     };
     assert!(wrong("timeZone", json!("Europe/Berlin")).is_empty());
     for (field, value, expected) in [
@@ -354,13 +347,6 @@ fn a_cron_job_is_told_what_its_schedule_lacks() {
     ] {
         assert_eq!(wrong(field, value), [expected], "{field}");
     }
-}
-
-/// What is wrong with an object by one kind's rules.
-fn said_of(validate: fn(&Value, &mut Problems), object: Value) -> Vec<String> {
-    let mut problems = Problems::default();
-    validate(&object, &mut problems);
-    problems.into_causes().into_iter().map(|c| format!("{}: {}", c.field, c.message)).collect()
 }
 
 #[test]
@@ -452,12 +438,7 @@ fn a_replication_controllers_pods_have_no_end_and_subjects_have_their_group() {
 
 #[test]
 fn secrets_hold_what_their_type_promises() {
-    let wrong = |secret: Value| {
-        let mut problems = Problems::default();
-        core::secret(&secret, &mut problems);
-        let causes = problems.into_causes().into_iter();
-        causes.map(|cause| format!("{}: {}", cause.field, cause.message)).collect::<Vec<_>>()
-    };
+    let wrong = |secret: Value| said_of(core::secret, secret);
     let of = |kind: &str, data: Value| json!({"type": format!("kubernetes.io/{kind}"), "data": data});
     let required =
         |keys: &[&str]| keys.iter().map(|key| format!("data[{key}]: Required value")).collect::<Vec<_>>();
@@ -482,10 +463,7 @@ fn services_have_addresses_of_one_family() {
         let mut service = json!({"metadata": {"name": "web"}, "spec": spec});
         service["spec"]["ports"] = json!([{"port": 80}]);
         defaults::service(&mut service);
-        let mut problems = Problems::default();
-        service::service(&service, &mut problems);
-        let causes = problems.into_causes().into_iter();
-        causes.map(|cause| format!("{}: {}", cause.field, cause.message)).collect::<Vec<_>>()
+        said_of(service::service, service)
     };
     assert!(wrong(json!({})).is_empty());
     assert!(wrong(json!({"ipFamilyPolicy": "PreferDualStack"})).is_empty(), "it gets the one that there is");

@@ -12,9 +12,8 @@ const CRON_JOB_NAME: usize = 52;
 
 pub(crate) fn deployment(object: &Value, problems: &mut Problems) {
     replicated(object, problems);
-    for field in ["minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds"] {
-        problems.not_negative(&format!("spec.{field}"), object.pointer(&format!("/spec/{field}")));
-    }
+    let limits = ["minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds"];
+    problems.not_negative_in_spec(object, &limits);
     let deadline = int(object, "/spec/progressDeadlineSeconds");
     if let Some(deadline) = deadline.filter(|d| *d <= int(object, "/spec/minReadySeconds").unwrap_or(0)) {
         let why = "must be greater than minReadySeconds";
@@ -52,10 +51,7 @@ pub(crate) fn stateful_set(object: &Value, problems: &mut Problems) {
         problems.invalid("metadata.name", &name.into(), &why);
     }
     replicated(&with_claim_volumes(object, problems), problems);
-    for field in ["minReadySeconds", "revisionHistoryLimit", "ordinals/start"] {
-        let named = format!("spec.{}", field.replace('/', "."));
-        problems.not_negative(&named, object.pointer(&format!("/spec/{field}")));
-    }
+    problems.not_negative_in_spec(object, &["minReadySeconds", "revisionHistoryLimit", "ordinals.start"]);
     let policy = text(object, "/spec/podManagementPolicy");
     problems.one_of("spec.podManagementPolicy", policy, &["OrderedReady", "Parallel"]);
     let strategy = text(object, "/spec/updateStrategy/type");
@@ -96,17 +92,13 @@ fn with_claim_volumes(object: &Value, problems: &mut Problems) -> Value {
 
 /// Of a running set only what its pods can follow may change.
 pub(crate) fn stateful_set_update(new: &Value, old: &Value, problems: &mut Problems) {
-    for field in ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"] {
-        let pointer = format!("/spec/{field}");
-        problems.same(&format!("spec.{field}"), new.pointer(&pointer), old.pointer(&pointer));
-    }
+    let fixed = ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"];
+    problems.same_in_spec(new, old, &fixed);
 }
 
 pub(crate) fn daemon_set(object: &Value, problems: &mut Problems) {
     workload("DaemonSet", object, problems);
-    for field in ["minReadySeconds", "revisionHistoryLimit"] {
-        problems.not_negative(&format!("spec.{field}"), object.pointer(&format!("/spec/{field}")));
-    }
+    problems.not_negative_in_spec(object, &["minReadySeconds", "revisionHistoryLimit"]);
     let strategy = text(object, "/spec/updateStrategy/type");
     problems.one_of("spec.updateStrategy.type", strategy, &["RollingUpdate", "OnDelete"]);
     if strategy != "RollingUpdate" {
@@ -133,12 +125,8 @@ pub(crate) fn daemon_set(object: &Value, problems: &mut Problems) {
 }
 
 pub(crate) fn replication_controller(object: &Value, problems: &mut Problems) {
-    for field in ["replicas", "minReadySeconds"] {
-        problems.not_negative(&format!("spec.{field}"), object.pointer(&format!("/spec/{field}")));
-    }
-    let empty = Value::Null;
-    let selector = object.pointer("/spec/selector").unwrap_or(&empty);
-    let labels = object.pointer("/spec/template/metadata/labels").unwrap_or(&empty);
+    problems.not_negative_in_spec(object, &["replicas", "minReadySeconds"]);
+    let selector = &object["spec"]["selector"];
     let chosen = selector.as_object().is_some_and(|selector| !selector.is_empty());
     if !chosen {
         problems.required("spec.selector", "");
@@ -148,17 +136,10 @@ pub(crate) fn replication_controller(object: &Value, problems: &mut Problems) {
         problems.required("spec.template", "");
         return;
     }
-    if chosen && !metadata::selects(&serde_json::json!({"matchLabels": selector}), labels) {
-        let why = "`selector` does not match template `labels`";
-        problems.invalid("spec.template.metadata.labels", labels, why);
+    if chosen {
+        selects_template(&serde_json::json!({"matchLabels": selector}), object, problems);
     }
-    template("spec.template", object, "/spec/template", problems);
-    let policy = text(object, "/spec/template/spec/restartPolicy");
-    problems.one_of("spec.template.spec.restartPolicy", policy, &["Always"]);
-    if is_set(object, "/spec/template/spec/activeDeadlineSeconds") {
-        let why = "activeDeadlineSeconds in ReplicationController is not Supported";
-        problems.forbidden("spec.template.spec.activeDeadlineSeconds", why);
-    }
+    lasting_template("ReplicationController", object, problems);
 }
 
 pub(crate) fn pod_template(object: &Value, problems: &mut Problems) {
@@ -216,9 +197,7 @@ fn replicated(object: &Value, problems: &mut Problems) {
 
 /// A selector, and the template of pods that are to run for ever.
 fn workload(kind: &str, object: &Value, problems: &mut Problems) {
-    let empty = Value::Null;
-    let selector = object.pointer("/spec/selector").unwrap_or(&empty);
-    let labels = object.pointer("/spec/template/metadata/labels").unwrap_or(&empty);
+    let selector = &object["spec"]["selector"];
     if selector.as_object().is_none_or(serde_json::Map::is_empty) {
         problems.required("spec.selector", "");
     } else if pairs_or_expressions(selector) == 0 {
@@ -226,11 +205,20 @@ fn workload(kind: &str, object: &Value, problems: &mut Problems) {
         problems.invalid("spec.selector", selector, why);
     } else {
         metadata::label_selector("spec.selector", selector, problems);
-        if !metadata::selects(selector, labels) {
-            let why = "`selector` does not match template `labels`";
-            problems.invalid("spec.template.metadata.labels", labels, why);
-        }
+        selects_template(selector, object, problems);
     }
+    lasting_template(kind, object, problems);
+}
+
+fn selects_template(selector: &Value, object: &Value, problems: &mut Problems) {
+    let labels = &object["spec"]["template"]["metadata"]["labels"];
+    if !metadata::selects(selector, labels) {
+        let why = "`selector` does not match template `labels`";
+        problems.invalid("spec.template.metadata.labels", labels, why);
+    }
+}
+
+fn lasting_template(kind: &str, object: &Value, problems: &mut Problems) {
     template("spec.template", object, "/spec/template", problems);
     let policy = text(object, "/spec/template/spec/restartPolicy");
     problems.one_of("spec.template.spec.restartPolicy", policy, &["Always"]);
@@ -260,17 +248,12 @@ pub(crate) fn immutable_selector(new: &Value, old: &Value, problems: &mut Proble
 
 pub(crate) fn job(object: &Value, problems: &mut Problems) {
     job_spec("spec", object, "/spec", problems);
-    let empty = Value::Null;
-    let selector = object.pointer("/spec/selector").unwrap_or(&empty);
-    let labels = object.pointer("/spec/template/metadata/labels").unwrap_or(&empty);
+    let selector = &object["spec"]["selector"];
     if selector.is_null() {
         problems.required("spec.selector", "");
     } else {
         metadata::label_selector("spec.selector", selector, problems);
-        if !metadata::selects(selector, labels) {
-            let why = "`selector` does not match template `labels`";
-            problems.invalid("spec.template.metadata.labels", labels, why);
-        }
+        selects_template(selector, object, problems);
     }
 }
 
@@ -349,10 +332,8 @@ pub(crate) fn job_update(new: &Value, old: &Value, problems: &mut Problems) {
     if !elastic {
         problems.same("spec.completions", new.pointer("/spec/completions"), old.pointer("/spec/completions"));
     }
-    for field in ["selector", "completionMode", "podFailurePolicy", "successPolicy", "backoffLimitPerIndex"] {
-        let pointer = format!("/spec/{field}");
-        problems.same(&format!("spec.{field}"), new.pointer(&pointer), old.pointer(&pointer));
-    }
+    let fixed = ["selector", "completionMode", "podFailurePolicy", "successPolicy", "backoffLimitPerIndex"];
+    problems.same_in_spec(new, old, &fixed);
     let suspended = flag(old, "/spec/suspend") && int(old, "/status/active").unwrap_or(0) == 0;
     let template = |job: &Value| {
         let mut template = job.pointer("/spec/template").cloned().unwrap_or_default();
@@ -399,9 +380,8 @@ pub(crate) fn cron_job(object: &Value, problems: &mut Problems) {
         };
         problems.form("spec.timeZone", zone, |_| known.clone());
     }
-    for field in ["startingDeadlineSeconds", "successfulJobsHistoryLimit", "failedJobsHistoryLimit"] {
-        problems.not_negative(&format!("spec.{field}"), object.pointer(&format!("/spec/{field}")));
-    }
+    let limits = ["startingDeadlineSeconds", "successfulJobsHistoryLimit", "failedJobsHistoryLimit"];
+    problems.not_negative_in_spec(object, &limits);
     let policy = text(object, "/spec/concurrencyPolicy");
     problems.one_of("spec.concurrencyPolicy", policy, &["Allow", "Forbid", "Replace"]);
     let at = "spec.jobTemplate.spec";
