@@ -78,6 +78,14 @@ pub fn set(parent: &mut Value, key: &str, value: impl Into<Value>) {
     as_map(parent).insert(key.to_owned(), value.into());
 }
 
+/// Sets a field to a copy of `value`, or removes it if there is none.
+pub fn set_or_remove(parent: &mut Value, key: &str, value: Option<&Value>) {
+    match value {
+        Some(value) => set(parent, key, value.clone()),
+        None => drop(remove(parent, key)),
+    }
+}
+
 /// Removes a field and returns its value, if `parent` is an object that has it.
 pub fn remove(parent: &mut Value, key: &str) -> Option<Value> {
     parent.as_object_mut()?.remove(key)

@@ -16,7 +16,7 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Method, Uri};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use gaggle_model::kinds::{self, Kind, Scope, Subresource};
 use gaggle_model::status::{ApiError, json_response};
 use gaggle_model::typing::Typing;
@@ -55,17 +55,14 @@ pub(crate) async fn create(
     uri: Uri,
     headers: HeaderMap,
     body: Body,
-) -> Response {
-    let answer = async {
-        let query = Query::of(&uri)?.of_request(&Method::POST, &headers).asked_by(user);
-        let bytes = body::read(body).await?;
-        let binding = body::decode(body::media_type(&headers), &bytes, Typing::FieldNames)?.value;
-        let kind = kinds::find("", "v1", "pods").ok_or_else(ApiError::no_such_path)?.clone();
-        let name = text(&binding, "/metadata/name").to_owned();
-        let target = Target { kind, namespace, name, subresource: Some(Subresource::Binding) };
-        bind(&state, &target, &query, &binding).await
-    };
-    answer.await.map_or_else(IntoResponse::into_response, |status| json_response(201, &status))
+) -> Result<Response, ApiError> {
+    let query = Query::of(&uri)?.of_request(&Method::POST, &headers).asked_by(user);
+    let bytes = body::read(body).await?;
+    let binding = body::decode(body::media_type(&headers), &bytes, Typing::FieldNames)?.value;
+    let kind = kinds::find("", "v1", "pods").ok_or_else(ApiError::no_such_path)?.clone();
+    let name = text(&binding, "/metadata/name").to_owned();
+    let target = Target { kind, namespace, name, subresource: Some(Subresource::Binding) };
+    Ok(json_response(201, &bind(&state, &target, &query, &binding).await?))
 }
 
 /// Gives the pod the node that the Binding names, and returns the answer to that.

@@ -18,7 +18,7 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::HeaderMap;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use gaggle_model::apply::Operation;
 use gaggle_model::kinds;
 use gaggle_model::status::{ApiError, json_response, warn};
@@ -46,25 +46,19 @@ pub(crate) async fn users(
     Extension(user): Extension<User>,
     headers: HeaderMap,
     body: Body,
-) -> Response {
-    let issued = async {
-        let asked = read(&headers, body).await?;
-        let name = name_of(&asked)?;
-        let seconds = asked.get("seconds").and_then(Value::as_u64).and_then(|s| u32::try_from(s).ok());
-        let seconds = seconds.filter(|seconds| (1..=LONGEST_S).contains(seconds)).ok_or_else(|| {
-            ApiError::bad_request(format!("seconds: the lifetime must be from 1 to {LONGEST_S} (a year)"))
-        })?;
-        // Whoever has the token is that user.
-        authorize(&state, &user, &Attributes::object("impersonate", "", "users", "", name))?;
-        let issued = state.tokens.for_user(name, seconds);
-        tracing::info!(by = %user.name, user = %name, seconds, "a token was signed");
-        let expires = Timestamp::from_second(issued.expires).map_err(ApiError::internal)?;
-        Ok::<_, ApiError>(json!({"name": name, "token": issued.token, "expires": expires.to_string()}))
-    };
-    match issued.await {
-        Ok(issued) => json_response(201, &issued),
-        Err(error) => error.into_response(),
-    }
+) -> Result<Response, ApiError> {
+    let asked = read(&headers, body).await?;
+    let name = name_of(&asked)?;
+    let seconds = asked.get("seconds").and_then(Value::as_u64).and_then(|s| u32::try_from(s).ok());
+    let seconds = seconds.filter(|seconds| (1..=LONGEST_S).contains(seconds)).ok_or_else(|| {
+        ApiError::bad_request(format!("seconds: the lifetime must be from 1 to {LONGEST_S} (a year)"))
+    })?;
+    // Whoever has the token is that user.
+    authorize(&state, &user, &Attributes::object("impersonate", "", "users", "", name))?;
+    let issued = state.tokens.for_user(name, seconds);
+    tracing::info!(by = %user.name, user = %name, seconds, "a token was signed");
+    let expires = Timestamp::from_second(issued.expires).map_err(ApiError::internal)?;
+    Ok(json_response(201, &json!({"name": name, "token": issued.token, "expires": expires.to_string()})))
 }
 
 /// `POST` of `{"name": ...}`: no token of this user that is there now is taken any more.
@@ -73,24 +67,16 @@ pub(crate) async fn revocations(
     Extension(user): Extension<User>,
     headers: HeaderMap,
     body: Body,
-) -> Response {
-    let revoked = async {
-        let asked = read(&headers, body).await?;
-        let name = name_of(&asked)?;
-        let warning = revoke(&state, &user, name).await?;
-        tracing::info!(by = %user.name, user = %name, "tokens were revoked");
-        Ok::<_, ApiError>((json!({"name": name}), warning))
-    };
-    match revoked.await {
-        Ok((revoked, warning)) => {
-            let mut response = json_response(201, &revoked);
-            if let Some(warning) = warning {
-                warn(&mut response, &warning);
-            }
-            response
-        }
-        Err(error) => error.into_response(),
+) -> Result<Response, ApiError> {
+    let asked = read(&headers, body).await?;
+    let name = name_of(&asked)?;
+    let warning = revoke(&state, &user, name).await?;
+    tracing::info!(by = %user.name, user = %name, "tokens were revoked");
+    let mut response = json_response(201, &json!({"name": name}));
+    if let Some(warning) = warning {
+        warn(&mut response, &warning);
     }
+    Ok(response)
 }
 
 async fn read(headers: &HeaderMap, body: Body) -> Result<Value, ApiError> {

@@ -18,7 +18,7 @@ use gaggle_model::patch::Patch;
 use gaggle_model::status::{ApiError, json_response, warn};
 use gaggle_model::typing::Typing;
 use gaggle_model::validate::{self, Problems};
-use gaggle_model::value::{child, int, items, items_mut, remove, set, text};
+use gaggle_model::value::{child, int, items, items_mut, set, set_or_remove, text};
 use gaggle_sched::admission::{self, Ledger};
 use gaggle_sched::scheduler::quantity;
 use gaggle_sched::state::{Expect, Store, Write};
@@ -123,10 +123,7 @@ fn with_resources(current: &Value, desired: &Value) -> Result<Value, ApiError> {
         }
         for (own, given) in own.iter_mut().zip(given) {
             for field in ["resources", "resizePolicy"] {
-                match given.get(field) {
-                    Some(value) => set(own, field, value.clone()),
-                    None => drop(remove(own, field)),
-                }
+                set_or_remove(own, field, given.get(field));
             }
         }
     }

@@ -11,7 +11,7 @@ use crate::state::ApiState;
 use crate::tokens::AUDIENCE;
 use axum::body::Body;
 use axum::http::{HeaderMap, Method, Uri};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use gaggle_model::review_kinds::{ALL, Question, Review, VERSION};
 use gaggle_model::status::{ApiError, json_response};
 use gaggle_model::typing::Typing;
@@ -153,21 +153,7 @@ pub(crate) async fn answer(
     uri: &Uri,
     headers: &HeaderMap,
     body: Body,
-) -> Response {
-    match evaluate(asked, state, user, uri, headers, body).await {
-        Ok(answer) => json_response(201, &answer),
-        Err(error) => error.into_response(),
-    }
-}
-
-async fn evaluate(
-    asked: &Review,
-    state: &ApiState,
-    user: &User,
-    uri: &Uri,
-    headers: &HeaderMap,
-    body: Body,
-) -> Result<Value, ApiError> {
+) -> Result<Response, ApiError> {
     let bytes = body::read(body).await?;
     let mut review = body::decode(body::media_type(headers), &bytes, Typing::FieldNames)?.value;
     if !review.is_object() {
@@ -193,5 +179,5 @@ async fn evaluate(
     };
     let status = asking.status()?;
     set(&mut review, "status", status);
-    Ok(review)
+    Ok(json_response(201, &review))
 }

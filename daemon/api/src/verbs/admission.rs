@@ -5,7 +5,7 @@ use crate::state::ApiState;
 use gaggle_model::definition;
 use gaggle_model::kinds::Kind;
 use gaggle_model::status::ApiError;
-use gaggle_model::value::{remove, set, text};
+use gaggle_model::value::{set, set_or_remove, text};
 use gaggle_sched::admission::{self, Ledger};
 use gaggle_sched::state::{Resource, Write};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
@@ -36,10 +36,7 @@ pub(crate) fn complete(state: &ApiState, kind: &Kind, object: &mut Value) -> Res
     if pod != given {
         let completed = serde_json::to_value(&pod).map_err(ApiError::internal)?;
         for part in ["metadata", "spec"] {
-            match completed.get(part) {
-                Some(completed) => set(object, part, completed.clone()),
-                None => drop(remove(object, part)),
-            }
+            set_or_remove(object, part, completed.get(part));
         }
     }
     Ok(())

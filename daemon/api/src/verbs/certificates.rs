@@ -9,7 +9,7 @@ use gaggle_model::kinds::Kind;
 use gaggle_model::kinds::certificates::{GROUP, KIND};
 use gaggle_model::status::ApiError;
 use gaggle_model::validate::{Problems, certificates};
-use gaggle_model::value::{child, default_to, items, items_mut, remove, set, text};
+use gaggle_model::value::{child, default_to, items, items_mut, remove, set, set_or_remove, text};
 use serde_json::Value;
 
 /// Which part of a request's status somebody writes.
@@ -48,10 +48,7 @@ pub(crate) fn answered(answer: Answer, current: &Value, desired: &Value, problem
         Answer::Certificate => &["certificate", "conditions"],
     };
     for field in written {
-        match desired.get("status").and_then(|status| status.get(field)) {
-            Some(given) => set(status, field, given.clone()),
-            None => drop(remove(status, field)),
-        }
+        set_or_remove(status, field, desired.get("status").and_then(|status| status.get(field)));
     }
     let now = gaggle_model::now().to_string();
     for condition in items_mut(status, "conditions") {

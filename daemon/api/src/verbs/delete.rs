@@ -185,11 +185,7 @@ async fn delete_for(
             Ok(done) if gone => return Ok(Deleted::Gone(done)),
             Ok(done) => return Ok(Deleted::Terminating(done)),
             // Another write or another pod of the same budget was faster, or the budget is another one now, or gone.
-            Err(CommitError::Refused(refused)) if refused.is_overtaken(&key) => {
-                if !patience.is_left().await {
-                    return Err(ApiError::refused(kind, &refused));
-                }
-            }
+            Err(CommitError::Refused(refused)) if refused.is_overtaken(&key) && patience.is_left().await => {}
             Err(error) => return Err(error.into_api(kind)),
         }
     }

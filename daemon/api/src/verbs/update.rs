@@ -21,7 +21,7 @@ use gaggle_model::patch::Patch;
 use gaggle_model::status::{ApiError, Cause};
 use gaggle_model::typing::Typing;
 use gaggle_model::validate::{self, Problems, metadata};
-use gaggle_model::value::{as_map, child, int, is_set, items, remove, set, text};
+use gaggle_model::value::{as_map, child, int, is_set, items, remove, set, set_or_remove, text};
 use gaggle_sched::controller::identity;
 use gaggle_sched::state::{Expect, is_final_phase};
 use serde_json::Value;
@@ -307,10 +307,7 @@ pub(crate) async fn change(
         let mut object = kind.stored(object);
         if part_of(target) == Part::Main && kind.keeps_status_apart() {
             // Also what the version of the request cannot say of it.
-            match current.value().get("status") {
-                Some(status) => gaggle_model::value::set(&mut object, "status", status.clone()),
-                None => drop(gaggle_model::value::remove(&mut object, "status")),
-            }
+            set_or_remove(&mut object, "status", current.value().get("status"));
         }
         if part_of(target) == Part::Main {
             service::allocate(state, kind, &key, Some(current.value()), &mut object)?;
@@ -362,11 +359,7 @@ pub(crate) async fn change(
         match commit(state, pending).await {
             Ok(done) => return Ok((done, warnings)),
             // Something else was written to it, or charged to the same quota.
-            Err(CommitError::Refused(refused)) if refused.is_overtaken(&key) => {
-                if !patience.is_left().await {
-                    return Err(ApiError::refused(kind, &refused));
-                }
-            }
+            Err(CommitError::Refused(refused)) if refused.is_overtaken(&key) && patience.is_left().await => {}
             Err(error) => return Err(error.into_api(kind)),
         }
     }
@@ -437,10 +430,7 @@ fn prepare(target: &Target, current: &Value, desired: Value) -> Result<(Value, V
         Part::EphemeralContainers => {
             let mut object = current.clone();
             let spec = child(&mut object, "spec");
-            match desired.pointer("/spec/ephemeralContainers") {
-                Some(containers) => set(spec, "ephemeralContainers", containers.clone()),
-                None => drop(remove(spec, "ephemeralContainers")),
-            }
+            set_or_remove(spec, "ephemeralContainers", desired.pointer("/spec/ephemeralContainers"));
             object
         }
         Part::Main => main_part(kind, current, desired),
@@ -512,15 +502,10 @@ fn main_part(kind: &Kind, current: &Value, desired: Value) -> Value {
         "generation",
         "generateName",
     ] {
-        match current.pointer(&format!("/metadata/{field}")) {
-            Some(kept) => set(metadata, field, kept.clone()),
-            None => drop(remove(metadata, field)),
-        }
+        set_or_remove(metadata, field, current.pointer(&format!("/metadata/{field}")));
     }
-    match current.get("status") {
-        _ if !kind.keeps_status_apart() => {}
-        Some(status) => set(&mut object, "status", status.clone()),
-        None => drop(remove(&mut object, "status")),
+    if kind.keeps_status_apart() {
+        set_or_remove(&mut object, "status", current.get("status"));
     }
     if kind.is("", "Pod") {
         // What was computed when the pod was made need not be repeated.

@@ -35,11 +35,8 @@ const ASK_AGAIN: &str = "no-cache, private";
 const PIECE_BYTES: usize = 64 << 10;
 
 /// `GET /openapi/v3`
-pub(crate) async fn index(State(state): State<ApiState>) -> Response {
-    let documents = match All::of(&state).await {
-        Ok(documents) => documents,
-        Err(error) => return error.into_response(),
-    };
+pub(crate) async fn index(State(state): State<ApiState>) -> Result<Response, ApiError> {
+    let documents = All::of(&state).await?;
     let paths: Map<String, Value> = documents
         .iter()
         .map(|(name, document)| {
@@ -47,7 +44,7 @@ pub(crate) async fn index(State(state): State<ApiState>) -> Response {
             (name.clone(), json!({"serverRelativeURL": url}))
         })
         .collect();
-    json_response(200, &json!({"paths": paths}))
+    Ok(json_response(200, &json!({"paths": paths})))
 }
 
 /// `GET /openapi/v3/api/v1` and `GET /openapi/v3/apis/GROUP/VERSION`
@@ -56,28 +53,19 @@ pub(crate) async fn group_document(
     Path(wanted): Path<String>,
     uri: Uri,
     headers: HeaderMap,
-) -> Response {
-    answer(&state, &wanted, &uri, &headers).await.unwrap_or_else(IntoResponse::into_response)
-}
-
-async fn answer(
-    state: &ApiState,
-    wanted: &str,
-    uri: &Uri,
-    headers: &HeaderMap,
 ) -> Result<Response, ApiError> {
     // Who takes nothing but protobuf has to hear that there is none.
-    Form::of_json(headers, "")?;
-    let documents = All::of(state).await?;
-    let document = documents.get(wanted).ok_or_else(ApiError::no_such_path)?;
-    let query = Query::of(uri)?;
+    Form::of_json(&headers, "")?;
+    let documents = All::of(&state).await?;
+    let document = documents.get(wanted.as_str()).ok_or_else(ApiError::no_such_path)?;
+    let query = Query::of(&uri)?;
     let asked = query.text("hash");
     if !asked.is_empty() && asked != document.hash {
         // The index was another desktop's, of another version.
         let location = format!("/openapi/v3/{wanted}?hash={}", document.hash);
         return Ok((StatusCode::MOVED_PERMANENTLY, [(header::LOCATION, location)]).into_response());
     }
-    sent(document, if asked.is_empty() { ASK_AGAIN } else { FOR_EVER }, headers).await
+    sent(document, if asked.is_empty() { ASK_AGAIN } else { FOR_EVER }, &headers).await
 }
 
 /// A document as a client takes it; nothing of it where the client has it already. `lasting`: how long it may be kept.
@@ -116,19 +104,19 @@ fn listed(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
 }
 
 /// `GET /openapi/v2`: everything in one document, as JSON; as protobuf, without the paths.
-pub(crate) async fn in_version_2(State(state): State<ApiState>, headers: HeaderMap) -> Response {
+pub(crate) async fn in_version_2(
+    State(state): State<ApiState>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
     let is_binary = listed(&headers, header::ACCEPT).any(|media| media == V2_ASKED);
-    let answer = async {
-        let documents = All::of(&state).await?;
-        let wanted = if is_binary { All::gnostic } else { All::version_2 };
-        let made = tokio::task::spawn_blocking(move || {
-            wanted(&documents);
-            documents
-        });
-        let documents = made.await.map_err(ApiError::internal)?;
-        sent(wanted(&documents), ASK_AGAIN, &headers).await
-    };
-    answer.await.unwrap_or_else(IntoResponse::into_response)
+    let documents = All::of(&state).await?;
+    let wanted = if is_binary { All::gnostic } else { All::version_2 };
+    let made = tokio::task::spawn_blocking(move || {
+        wanted(&documents);
+        documents
+    });
+    let documents = made.await.map_err(ApiError::internal)?;
+    sent(wanted(&documents), ASK_AGAIN, &headers).await
 }
 
 /// How clients ask for version 2 as protobuf. A media type has no "@", and Go refuses one in an answer, so that it is answered
