@@ -1,6 +1,6 @@
 //! Who may: what roles and bindings allow, and what nobody may give away.
 
-use super::client::Answer;
+use super::client::{Answer, admin_request};
 use super::kubectl::Kubectl;
 use super::server::{Server, TOKEN, token_of};
 use axum::body::Body;
@@ -47,10 +47,6 @@ fn binding(binding: &str, name: &str, role: &str) -> Value {
     json!({"metadata": {"name": binding}, "roleRef": role, "subjects": subjects})
 }
 
-fn message(answer: &Answer) -> String {
-    answer.json()["message"].as_str().unwrap_or_default().to_owned()
-}
-
 /// As Kubernetes' documentation of several schedulers has it.
 #[tokio::test]
 async fn who_brings_a_scheduler_gives_it_the_role_that_is_there() {
@@ -77,7 +73,7 @@ async fn nobody_may_what_no_role_gives() {
     let refused = server.get_as("ann", PODS).await;
     let why = "pods is forbidden: User \"ann\" cannot list resource \"pods\" in API group \"\" in the namespace \
                \"default\"";
-    assert_eq!((refused.code, message(&refused).as_str()), (403, why));
+    assert_eq!((refused.code, refused.message().as_str()), (403, why));
     assert_eq!(refused.json()["details"], json!({"kind": "pods"}));
     // What clients need to find their way is everybody's.
     for path in ["/api", "/apis", "/api/v1", "/apis/apps/v1", "/openapi/v3", "/version", "/healthz"] {
@@ -142,7 +138,7 @@ async fn who_may_see_one_object_may_list_and_watch_it_alone() {
     server.give("ann", "default", rules).await;
     let refused = apply("new").await;
     assert_eq!(refused.code, 403);
-    assert!(message(&refused).contains("cannot create resource \"configmaps\""), "{}", message(&refused));
+    assert!(refused.message().contains("cannot create resource \"configmaps\""), "{}", refused.message());
 }
 
 #[tokio::test]
@@ -158,7 +154,7 @@ async fn rights_are_handed_out_only_by_who_has_them() {
     let why = "roles.rbac.authorization.k8s.io \"more\" is forbidden: user \"ann\" (groups=[\"system:authenticated\"]) \
                is attempting to grant RBAC permissions not currently held:\n\
                {APIGroups:[\"\"], Resources:[\"resourcequotas\"], Verbs:[\"delete\"]}";
-    assert_eq!((refused.code, message(&refused).as_str()), (403, why));
+    assert_eq!((refused.code, refused.message().as_str()), (403, why));
     // Nor by an edit.
     let patch = json!({"rules": quotas}).to_string();
     let media = "application/merge-patch+json";
@@ -216,7 +212,7 @@ async fn acting_as_somebody_else_has_to_be_allowed() {
     let refused = ask(&ann, &[("Impersonate-User", "ben")]).await;
     let why = "users \"ben\" is forbidden: User \"ann\" cannot impersonate resource \"users\" in API group \"\" at the \
                cluster scope";
-    assert_eq!((refused.code, message(&refused).as_str()), (403, why));
+    assert_eq!((refused.code, refused.message().as_str()), (403, why));
     let rules = json!([{"apiGroups": [""], "resources": ["users"], "resourceNames": ["ben"], "verbs": ["impersonate"]}]);
     server.give("ann", "", rules).await;
     assert_eq!(ask(&ann, &[("Impersonate-User", "ben")]).await.code, 201);
@@ -315,10 +311,8 @@ async fn what_a_program_compares_is_not_kept_without_an_order() {
     let lock = server.config_map("lock", json!({"holder": "a"})).await.json();
     server.quorum.send_replace(false);
     let renew = async |user: Option<&str>, object: &Value| {
-        let mut request = Request::put("/api/v1/namespaces/default/configmaps/lock")
-            .header("host", "x")
-            .header("content-type", "application/json")
-            .header("authorization", format!("Bearer {TOKEN}"));
+        let mut request = admin_request("PUT", "/api/v1/namespaces/default/configmaps/lock")
+            .header("content-type", "application/json");
         if let Some(user) = user {
             request = request.header("Impersonate-User", user);
         }
@@ -328,10 +322,8 @@ async fn what_a_program_compares_is_not_kept_without_an_order() {
     renewed["data"]["holder"] = json!("b");
     assert_eq!(renew(Some(bot), &renewed).await, 503);
     let patch = async |media: &str, patch: Value| {
-        let request = Request::patch("/api/v1/namespaces/default/configmaps/lock")
-            .header("host", "x")
+        let request = admin_request("PATCH", "/api/v1/namespaces/default/configmaps/lock")
             .header("content-type", media)
-            .header("authorization", format!("Bearer {TOKEN}"))
             .header("Impersonate-User", bot);
         server.send(request.body(Body::from(patch.to_string())).unwrap()).await.code
     };

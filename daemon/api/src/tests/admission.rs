@@ -114,10 +114,7 @@ async fn what_grows_is_charged() {
     let service =
         json!({"metadata": {"name": "web"}, "spec": {"selector": {"a": "b"}, "ports": [{"port": 80}]}});
     assert_eq!(server.post(services, &service).await.code, 201);
-    let merge = async |path: String, patch: Value| {
-        server.call("PATCH", &path, "application/merge-patch+json", patch.to_string()).await
-    };
-    let refused = merge(format!("{services}/web"), json!({"spec": {"type": "NodePort"}})).await;
+    let refused = server.merge(&format!("{services}/web"), &json!({"spec": {"type": "NodePort"}})).await;
     assert_eq!(refused.code, 403);
     let message = refused.json()["message"].as_str().unwrap().to_owned();
     assert!(message.contains("exceeded quota: q, requested: services.nodeports=1"), "{message}");
@@ -136,14 +133,7 @@ async fn a_second_default_class_is_refused() {
     assert_eq!(server.post(classes, &class("two", false)).await.code, 201);
     for answer in [
         server.post(classes, &class("three", true)).await,
-        server
-            .call(
-                "PATCH",
-                &format!("{classes}/two"),
-                "application/merge-patch+json",
-                json!({"globalDefault": true}).to_string(),
-            )
-            .await,
+        server.merge(&format!("{classes}/two"), &json!({"globalDefault": true})).await,
     ] {
         assert_eq!(answer.code, 403);
         let message = answer.json()["message"].as_str().unwrap().to_owned();
@@ -159,7 +149,7 @@ async fn a_replication_controller_counts_the_changes_of_its_spec() {
         "metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}}});
     let made = server.post(path, &controller).await.json();
     assert_eq!(made["metadata"]["generation"], 1);
-    let patch = json!({"spec": {"replicas": 2}}).to_string();
-    let changed = server.call("PATCH", &format!("{path}/web"), "application/merge-patch+json", patch).await;
+    let patch = json!({"spec": {"replicas": 2}});
+    let changed = server.merge(&format!("{path}/web"), &patch).await;
     assert_eq!(changed.json()["metadata"]["generation"], 2);
 }

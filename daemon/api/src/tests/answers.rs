@@ -1,16 +1,14 @@
 //! The same answer as different clients want it.
 
-use super::client::Answer;
-use super::server::{Server, TOKEN};
+use super::client::{Answer, admin_request};
+use super::server::Server;
 use axum::body::Body;
-use axum::http::Request;
 use serde_json::{Value, json};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 async fn ask(server: &Server, path: &str, headers: [(&str, &str); 1]) -> Answer {
-    let mut request =
-        Request::get(path).header("host", "x").header("authorization", format!("Bearer {TOKEN}"));
+    let mut request = admin_request("GET", path);
     for (name, value) in headers {
         request = request.header(name, value);
     }

@@ -2,6 +2,7 @@
 
 use super::client::Answer;
 use super::server::Server;
+use gaggle_sched::state::{Key, Resource};
 use serde_json::{Value, json};
 
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
@@ -89,11 +90,7 @@ async fn every_write_says_who_wrote_and_statuses_of_controllers_are_nobodys() {
     let path = format!("{DEPLOYMENTS}/web");
     let made = server.post(&format!("{DEPLOYMENTS}?fieldManager=creator"), &web(json!({}))).await.json();
     assert_eq!(managers(&made), ["creator Update"]);
-    let key = gaggle_sched::state::Key::new(
-        gaggle_sched::state::Resource::fixed("deployments.apps"),
-        "default",
-        "web",
-    );
+    let key = Key::new(Resource::fixed("deployments.apps"), "default", "web");
     server.set_status(&key, json!({"replicas": 1}));
     assert_eq!(managers(&server.get(&path).await.json()), ["creator Update"]);
     let patch = json!({"spec": {"paused": true}}).to_string();

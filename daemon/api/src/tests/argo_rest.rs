@@ -188,9 +188,9 @@ async fn a_log_has_each_pod_once_and_is_followed_until_the_workflow_ends() {
     server.started_pod("later", "w", 3).await;
     assert_eq!(next().await, Some(entry("later", "None")));
     server.started_pod("last", "w", 4).await;
-    let patch = json!({"metadata": {"labels": {COMPLETED: "true"}}}).to_string();
+    let patch = json!({"metadata": {"labels": {COMPLETED: "true"}}});
     let path = format!("{}/w", collection("workflows", "default"));
-    assert_eq!(server.call("PATCH", &path, "application/merge-patch+json", patch).await.code, 200);
+    assert_eq!(server.merge(&path, &patch).await.code, 200);
     assert_eq!([next().await, next().await], [Some(entry("last", "None")), None]);
 }
 

@@ -2,6 +2,7 @@
 
 use super::server::{Server, TOKEN};
 use axum::body::Body;
+use axum::http::request::Builder;
 use axum::http::{HeaderMap, Request, Response};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
@@ -27,10 +28,21 @@ impl Answer {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
+    /// The message of a `Status`; empty if there is none.
+    pub(super) fn message(&self) -> String {
+        self.json()["message"].as_str().unwrap_or_default().to_owned()
+    }
+
     pub(super) fn lines(&self) -> Vec<Value> {
         let text = String::from_utf8(self.body.clone()).unwrap();
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
+}
+
+/// A request of the administrator, for tests that add headers or read the answer as a stream.
+pub(super) fn admin_request(method: &str, path: &str) -> Builder {
+    let request = Request::builder().method(method).uri(path).header("host", "x");
+    request.header("authorization", format!("Bearer {TOKEN}"))
 }
 
 /// TLS with whoever has this certificate.
@@ -101,6 +113,11 @@ impl Server {
 
     pub(super) async fn post(&self, path: &str, object: &Value) -> Answer {
         self.call("POST", path, "application/json", object.to_string()).await
+    }
+
+    /// Sends a JSON merge patch.
+    pub(super) async fn merge(&self, path: &str, patch: &Value) -> Answer {
+        self.call("PATCH", path, "application/merge-patch+json", patch.to_string()).await
     }
 
     pub(crate) async fn config_map(&self, name: &str, data: Value) -> Answer {

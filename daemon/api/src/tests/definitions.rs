@@ -1,16 +1,15 @@
 //! Kinds that people define, over HTTP and with the real kubectl.
 
-use super::client::Answer;
+use super::client::admin_request;
 use super::kubectl::Kubectl;
-use super::server::{Server, TOKEN};
+use super::server::Server;
 use axum::body::Body;
-use axum::http::Request;
+use gaggle_sched::state::{Key, Resource};
 use serde_json::{Value, json};
 use std::time::Duration;
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const CRONTABS: &str = "/apis/stable.example.com/v1/namespaces/default/crontabs";
-const MERGE: &str = "application/merge-patch+json";
 
 fn definition() -> Value {
     json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
@@ -67,27 +66,21 @@ async fn defined() -> Server {
     server
 }
 
-fn message(answer: &Answer) -> String {
-    answer.json()["message"].as_str().unwrap_or_default().to_owned()
-}
-
 #[tokio::test]
 async fn a_watch_ends_when_its_kind_is_defined_otherwise() {
     let server = defined().await;
-    let request = Request::get(format!("{CRONTABS}?watch=1&timeoutSeconds=600"))
-        .header("host", "localhost")
-        .header("authorization", format!("Bearer {TOKEN}"));
+    let request = admin_request("GET", &format!("{CRONTABS}?watch=1&timeoutSeconds=600"));
     let watching = server.open(request.body(Body::empty()).unwrap()).await;
     assert_eq!(watching.status(), 200);
-    let change = json!({"spec": {"names": {"shortNames": ["ct", "tab"]}}}).to_string();
+    let change = json!({"spec": {"names": {"shortNames": ["ct", "tab"]}}});
     let path = format!("{DEFINITIONS}/crontabs.stable.example.com");
-    assert_eq!(server.call("PATCH", &path, MERGE, change).await.code, 200);
+    assert_eq!(server.merge(&path, &change).await.code, 200);
     let ends = axum::body::to_bytes(Body::new(watching.into_body()), 1 << 20);
     tokio::time::timeout(Duration::from_secs(60), ends).await.expect("the watch goes on").unwrap();
     let metrics = definition().to_string().replace("stable.example.com", "metrics.k8s.io");
     let refused = server.post(DEFINITIONS, &serde_json::from_str(&metrics).unwrap()).await;
     assert_eq!(refused.code, 422);
-    assert!(message(&refused).contains("is a built-in API group"), "{}", message(&refused));
+    assert!(refused.message().contains("is a built-in API group"), "{}", refused.message());
 }
 
 #[tokio::test]
@@ -104,8 +97,7 @@ async fn objects_of_a_defined_kind_are_made_read_changed_watched_and_deleted() {
         server.documents.prepared.lock().unwrap().iter().any(|(key, _)| key.to_string().contains("crontabs"));
     assert!(kept, "it is intent like any other object");
     let one = format!("{CRONTABS}/a");
-    let patched =
-        server.call("PATCH", &one, MERGE, json!({"spec": {"replicas": 4}}).to_string()).await.json();
+    let patched = server.merge(&one, &json!({"spec": {"replicas": 4}})).await.json();
     assert_eq!((&patched["spec"]["replicas"], &patched["metadata"]["generation"]), (&json!(4), &json!(2)));
     let list = server.get("/apis/stable.example.com/v1/crontabs").await.json();
     assert_eq!((&list["kind"], list["items"].as_array().unwrap().len()), (&json!("CronTabList"), 1));
@@ -116,7 +108,7 @@ async fn objects_of_a_defined_kind_are_made_read_changed_watched_and_deleted() {
     assert_eq!((&watched[0]["type"], &watched[0]["object"]["kind"]), (&json!("ADDED"), &json!("CronTab")));
     let blind = crontab("a", &json!({"cronSpec": "* * * * *"})).to_string();
     let refused = server.call("PUT", &one, "application/json", blind).await;
-    assert!(refused.code == 422 && message(&refused).contains("must be specified for an update"));
+    assert!(refused.code == 422 && refused.message().contains("must be specified for an update"));
     let strategic = server.call("PATCH", &one, "application/strategic-merge-patch+json", "{}").await;
     assert_eq!(strategic.code, 415);
     assert_eq!(server.call("DELETE", &one, "", "").await.code, 200);
@@ -137,16 +129,16 @@ async fn objects_that_break_their_schema_are_refused_with_every_field() {
         .map(|cause| cause["field"].as_str().unwrap())
         .collect();
     assert_eq!(causes, ["spec.cronSpec", "spec.image", "spec.replicas"]);
-    assert!(message(&refused).starts_with("CronTab.stable.example.com \"a\" is invalid: ["), "{status}");
+    assert!(refused.message().starts_with("CronTab.stable.example.com \"a\" is invalid: ["), "{status}");
     let missing = server.post(CRONTABS, &crontab("a", &json!({}))).await;
     assert_eq!(
-        message(&missing),
+        missing.message(),
         "CronTab.stable.example.com \"a\" is invalid: spec.cronSpec: Required value"
     );
     let good = json!({"cronSpec": "* * * * *", "odd": 1});
     let strict = server.post(&format!("{CRONTABS}?fieldValidation=Strict"), &crontab("a", &good)).await;
     let expected = "CronTab in version \"v1\" cannot be handled as a CronTab: strict decoding error: unknown field \"spec.odd\"";
-    assert_eq!((strict.code, message(&strict)), (400, expected.to_owned()));
+    assert_eq!((strict.code, strict.message()), (400, expected.to_owned()));
     let warned = server.post(CRONTABS, &crontab("a", &good)).await;
     assert!(warned.warnings[0].contains("unknown field"), "{:?}", warned.warnings);
     assert!(warned.json()["spec"].get("odd").is_none(), "it is pruned");
@@ -160,24 +152,20 @@ async fn status_and_scale_are_parts_of_their_own() {
     object["status"] = json!({"replicas": 9});
     let made = server.post(CRONTABS, &object).await.json();
     assert!(made.get("status").is_none(), "nobody creates a status: {made}");
-    let status = json!({"status": {"replicas": 2, "labelSelector": "app=a"}}).to_string();
+    let status = json!({"status": {"replicas": 2, "labelSelector": "app=a"}});
     let one = format!("{CRONTABS}/a");
-    let written = server.call("PATCH", &format!("{one}/status"), MERGE, status).await.json();
+    let written = server.merge(&format!("{one}/status"), &status).await.json();
     assert_eq!((&written["status"]["replicas"], &written["metadata"]["generation"]), (&json!(2), &json!(1)));
-    let wrong = json!({"status": {"replicas": "x"}}).to_string();
-    assert_eq!(server.call("PATCH", &format!("{one}/status"), MERGE, wrong).await.code, 422);
+    let wrong = json!({"status": {"replicas": "x"}});
+    assert_eq!(server.merge(&format!("{one}/status"), &wrong).await.code, 422);
     let scale = server.get(&format!("{one}/scale")).await.json();
     assert_eq!(
         (&scale["spec"]["replicas"], &scale["status"]),
         (&json!(2), &json!({"replicas": 2, "selector": "app=a"}))
     );
-    let scaled = server
-        .call("PATCH", &format!("{one}/scale"), MERGE, json!({"spec": {"replicas": 5}}).to_string())
-        .await;
+    let scaled = server.merge(&format!("{one}/scale"), &json!({"spec": {"replicas": 5}})).await;
     assert_eq!(scaled.json()["spec"]["replicas"], 5, "{}", scaled.json());
-    let refused = server
-        .call("PATCH", &format!("{one}/scale"), MERGE, json!({"spec": {"replicas": 50}}).to_string())
-        .await;
+    let refused = server.merge(&format!("{one}/scale"), &json!({"spec": {"replicas": 50}})).await;
     assert_eq!(refused.code, 422, "the schema holds for the scale, too");
     let read = server.get(&one).await.json();
     assert_eq!((&read["spec"]["replicas"], &read["status"]["replicas"]), (&json!(5), &json!(2)));
@@ -197,9 +185,9 @@ async fn lists_with_keys_are_shared_by_who_applies() {
     assert_eq!(second.json()["spec"]["ports"].as_array().unwrap().len(), 2);
     let conflict = apply("two", json!({"cronSpec": "* * * * *", "ports": [{"name": "a", "port": 3}]})).await;
     assert_eq!(conflict.code, 409);
-    assert!(message(&conflict).contains(".spec.ports[name=\"a\"].port"), "{}", message(&conflict));
+    assert!(conflict.message().contains(".spec.ports[name=\"a\"].port"), "{}", conflict.message());
     let unknown = apply("two", json!({"cronSpec": "* * * * *", "odd": 1})).await;
-    assert!(message(&unknown).contains(".spec.odd: field not declared in schema"), "{}", message(&unknown));
+    assert!(unknown.message().contains(".spec.odd: field not declared in schema"), "{}", unknown.message());
 }
 
 #[tokio::test]
@@ -211,7 +199,7 @@ async fn a_definition_that_cannot_be_served_is_refused_with_the_field() {
         change(&mut wrong);
         let answer = server.post(DEFINITIONS, &wrong).await;
         assert_eq!(answer.code, 422, "{}", answer.json());
-        message(&answer)
+        answer.message()
     };
     let said = refused(&|one: &mut Value| one["metadata"]["name"] = json!("tabs.stable.example.com")).await;
     assert!(said.contains("metadata.name: Invalid value: \"tabs.stable.example.com\": must be spec.names.plural+\".\"+spec.group"), "{said}");
@@ -259,11 +247,11 @@ async fn a_definition_that_cannot_be_served_is_refused_with_the_field() {
     assert!(made.warnings.iter().any(|warning| warning.contains("not evaluated")), "{:?}", made.warnings);
     established(&server, "crontabs.stable.example.com").await;
     let path = format!("{DEFINITIONS}/crontabs.stable.example.com");
-    let moved = server.call("PATCH", &path, MERGE, json!({"spec": {"scope": "Cluster"}}).to_string()).await;
+    let moved = server.merge(&path, &json!({"spec": {"scope": "Cluster"}})).await;
     assert!(
-        message(&moved).contains("spec.scope: Invalid value: \"Cluster\": field is immutable"),
+        moved.message().contains("spec.scope: Invalid value: \"Cluster\": field is immutable"),
         "{}",
-        message(&moved)
+        moved.message()
     );
 }
 
@@ -294,11 +282,7 @@ async fn every_version_shows_the_same_objects_and_the_newest_is_preferred() {
     assert_eq!(made.warnings, ["299 gaggle \"stable.example.com/v1beta1 CronTab is deprecated\""]);
     let read = server.get(&format!("{CRONTABS}/a")).await.json();
     assert_eq!(read["apiVersion"], "stable.example.com/v1");
-    let key = gaggle_sched::state::Key::new(
-        gaggle_sched::state::Resource::new("stable.example.com", "crontabs"),
-        "default",
-        "a",
-    );
+    let key = Key::new(Resource::new("stable.example.com", "crontabs"), "default", "a");
     let stored = server.view.read(|store| store.get(&key).unwrap().value()["apiVersion"].clone());
     assert_eq!(stored, "stable.example.com/v1");
     let list = server.get(&CRONTABS.replace("/v1/", "/v1beta1/")).await.json();
@@ -309,21 +293,11 @@ async fn every_version_shows_the_same_objects_and_the_newest_is_preferred() {
 async fn an_object_is_kept_although_its_definition_is_not_known_yet() {
     let server = Server::start().await;
     server.play_definitions();
-    let key = gaggle_sched::state::Key::new(
-        gaggle_sched::state::Resource::new("stable.example.com", "crontabs"),
-        "default",
-        "early",
-    );
+    let key = Key::new(Resource::new("stable.example.com", "crontabs"), "default", "early");
     let mut value = crontab("early", &json!({"cronSpec": "* * * * *"}));
     value["metadata"]["namespace"] = json!("default");
     value["metadata"]["uid"] = json!("u");
-    let write = gaggle_sched::state::Write::Put {
-        key,
-        value,
-        expect: gaggle_sched::state::Expect::Absent,
-        intent: None,
-    };
-    server.view.write(|store| store.apply(&write.into())).unwrap();
+    server.insert(key, value);
     assert_eq!(server.get(&format!("{CRONTABS}/early")).await.code, 404);
     server.post(DEFINITIONS, &definition()).await;
     established(&server, "crontabs.stable.example.com").await;
@@ -341,9 +315,9 @@ async fn a_definition_takes_its_objects_along() {
     let path = format!("{DEFINITIONS}/crontabs.stable.example.com");
     assert_eq!(server.call("DELETE", &path, "", "").await.code, 200);
     let refused = server.post(CRONTABS, &crontab("c", &json!({"cronSpec": "* * * * *"}))).await;
-    assert_eq!(message(&refused), "create not allowed while custom resource definition is terminating");
-    let free = json!({"metadata": {"finalizers": null}}).to_string();
-    server.call("PATCH", &format!("{CRONTABS}/b"), MERGE, free).await;
+    assert_eq!(refused.message(), "create not allowed while custom resource definition is terminating");
+    let free = json!({"metadata": {"finalizers": null}});
+    server.merge(&format!("{CRONTABS}/b"), &free).await;
     let is_gone = async {
         let mut bell = server.view.subscribe();
         while server.get(&path).await.code != 404 {

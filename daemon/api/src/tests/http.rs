@@ -1,10 +1,11 @@
 //! Requests that kubectl does not make, or not on demand.
 
+use super::client::admin_request;
 use super::server::{Server, TOKEN, token_of};
 use axum::body::Body;
 use axum::http::Request;
 use futures::StreamExt;
-use gaggle_sched::state::{Expect, Key, Resource, Write};
+use gaggle_sched::state::{Key, Resource};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
@@ -127,8 +128,8 @@ async fn a_watch_tells_what_enters_and_leaves_its_selector() {
         server.get(CONFIG_MAPS).await.json()["metadata"]["resourceVersion"].as_str().unwrap().to_owned();
     server.config_map("a", json!({"color": "blue"})).await;
     for color in ["red", "red", "blue"] {
-        let patch = json!({"metadata": {"labels": {"color": color}}, "data": {"n": color}}).to_string();
-        server.call("PATCH", &format!("{CONFIG_MAPS}/a"), "application/merge-patch+json", patch).await;
+        let patch = json!({"metadata": {"labels": {"color": color}}, "data": {"n": color}});
+        server.merge(&format!("{CONFIG_MAPS}/a"), &patch).await;
     }
     server.call("DELETE", &format!("{CONFIG_MAPS}/a"), "", Body::empty()).await;
     let path = format!(
@@ -212,8 +213,8 @@ async fn stale_writes_conflict_and_patches_do_not() {
     assert_eq!(put(&changed).await.code, 200);
     let stale = put(&changed).await;
     assert_eq!((stale.code, stale.json()["reason"].clone()), (409, json!("Conflict")));
-    let patch = json!({"data": {"x": "y"}}).to_string();
-    let answer = server.call("PATCH", &path, "application/merge-patch+json", patch).await;
+    let patch = json!({"data": {"x": "y"}});
+    let answer = server.merge(&path, &patch).await;
     assert_eq!((answer.code, answer.json()["data"].clone()), (200, json!({"color": "green", "x": "y"})));
     let other_name = json!({"metadata": {"name": "b"}});
     assert_eq!(put(&other_name).await.code, 400);
@@ -297,9 +298,9 @@ async fn without_a_quorum_an_edit_is_kept_as_what_it_edits() {
     let server = Server::start().await;
     server.config_map("a", json!({"color": "red"})).await;
     server.quorum.send(false).unwrap();
-    let patch = json!({"data": {"size": "1"}}).to_string();
+    let patch = json!({"data": {"size": "1"}});
     let path = format!("{CONFIG_MAPS}/a");
-    let answer = server.call("PATCH", &path, "application/merge-patch+json", patch).await;
+    let answer = server.merge(&path, &patch).await;
     assert!(answer.code == 200 && answer.warnings[0].contains("kept as intent"), "{:?}", answer.warnings);
     let edited = server.documents.edited.lock().unwrap().clone();
     let key = Key::new(Resource::fixed("configmaps"), "default", "a");
@@ -361,11 +362,10 @@ async fn what_a_controller_stored_without_defaults_can_be_labelled() {
     let key = Key::new(Resource::fixed("pods"), "default", "p");
     let value = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "namespace": "default", "uid": "u"},
         "spec": {"containers": [{"name": "c", "image": "i"}]}});
-    let write = Write::Put { key, value, expect: Expect::Absent, intent: None };
-    server.view.write(|store| store.apply(&write.into())).unwrap();
-    let patch = json!({"metadata": {"labels": {"a": "b"}}}).to_string();
+    server.insert(key, value);
+    let patch = json!({"metadata": {"labels": {"a": "b"}}});
     let path = "/api/v1/namespaces/default/pods/p";
-    let answer = server.call("PATCH", path, "application/merge-patch+json", patch).await;
+    let answer = server.merge(path, &patch).await;
     assert_eq!(answer.code, 200, "{}", answer.json());
 }
 
@@ -379,8 +379,8 @@ async fn finalizers_hold_an_object_until_they_are_gone() {
     assert_eq!(server.call("DELETE", &path, "application/json", wrong).await.code, 409);
     let held = server.call("DELETE", &path, "", Body::empty()).await.json();
     assert!(held["metadata"]["deletionTimestamp"].is_string());
-    let patch = json!({"metadata": {"finalizers": null}}).to_string();
-    assert_eq!(server.call("PATCH", &path, "application/merge-patch+json", patch).await.code, 200);
+    let patch = json!({"metadata": {"finalizers": null}});
+    assert_eq!(server.merge(&path, &patch).await.code, 200);
     assert_eq!(server.get(&path).await.code, 404);
     let lasting = server.call("DELETE", "/api/v1/namespaces/default", "", Body::empty()).await;
     assert_eq!(lasting.code, 403);
@@ -406,11 +406,7 @@ async fn bytes_that_are_no_tls_and_requests_that_are_no_http_disturb_nobody() {
     // An alert or nothing: the connection ends by itself.
     let _ = tokio::io::AsyncReadExt::read_to_end(&mut stranger, &mut answer).await;
     assert!(!answer.starts_with(b"HTTP"));
-    let odd = Request::builder()
-        .method("BREW")
-        .uri("/api/v1/pods")
-        .header("host", "x")
-        .header("authorization", format!("Bearer {TOKEN}"));
+    let odd = admin_request("BREW", "/api/v1/pods");
     assert_eq!(server.send(odd.body(Body::empty()).unwrap()).await.code, 405);
     assert_eq!(server.get("/healthz").await.code, 200);
 }
@@ -418,9 +414,7 @@ async fn bytes_that_are_no_tls_and_requests_that_are_no_http_disturb_nobody() {
 #[tokio::test]
 async fn shutting_down_ends_open_watches() {
     let server = Server::start().await;
-    let request = Request::get("/api/v1/namespaces?watch=true")
-        .header("host", "x")
-        .header("authorization", format!("Bearer {TOKEN}"));
+    let request = admin_request("GET", "/api/v1/namespaces?watch=true");
     let response = server.open(request.body(Body::empty()).unwrap()).await;
     let mut chunks = Body::new(response.into_body()).into_data_stream();
     assert!(chunks.next().await.unwrap().unwrap().starts_with(b"{\"type\":\"ADDED\""));

@@ -1,7 +1,7 @@
 //! What desktops and pods take, as `kubectl top` asks for it.
 
 use super::server::Server;
-use gaggle_sched::state::{Expect, Key, Resource, Write};
+use gaggle_sched::state::{Key, Resource};
 use serde_json::{Value, json};
 
 const METRICS: &str = "/apis/metrics.k8s.io/v1beta1";
@@ -9,18 +9,13 @@ const METRICS: &str = "/apis/metrics.k8s.io/v1beta1";
 fn have(server: &Server, plural: &'static str, namespace: &str, object: Value) {
     let name = object["metadata"]["name"].as_str().unwrap().to_owned();
     let key = Key::new(Resource::fixed(plural), namespace, name);
-    let put = Write::Put { key, value: object, expect: Expect::Absent, intent: None };
-    server.view.write(|store| store.apply(&put.into())).unwrap();
+    server.insert(key, object);
 }
 
 fn pod(server: &Server, name: &str, node: &str) {
-    have(
-        server,
-        "pods",
-        "default",
-        json!({"metadata": {"name": name, "namespace": "default", "uid": format!("uid-{name}"),
-            "labels": {"app": name}}, "spec": {"nodeName": node}}),
-    );
+    let pod = json!({"metadata": {"name": name, "namespace": "default", "uid": format!("uid-{name}"),
+        "labels": {"app": name}}, "spec": {"nodeName": node}});
+    have(server, "pods", "default", pod);
 }
 
 fn names(list: &Value) -> Vec<&str> {

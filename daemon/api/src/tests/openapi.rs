@@ -1,8 +1,8 @@
 //! OpenAPI as clients fetch it.
 
-use super::server::{Server, TOKEN};
+use super::client::admin_request;
+use super::server::Server;
 use axum::body::Body;
-use axum::http::Request;
 use gaggle_model::kinds;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -28,10 +28,7 @@ async fn every_document_is_in_the_index_and_may_be_kept_for_as_long_as_its_hash_
             (200, true)
         );
         assert_eq!(answer.json()["openapi"], "3.0.0", "{name}");
-        let request = Request::get(url)
-            .header("host", "x")
-            .header("authorization", format!("Bearer {TOKEN}"))
-            .header("if-none-match", &answer.headers["etag"]);
+        let request = admin_request("GET", url).header("if-none-match", &answer.headers["etag"]);
         let again = server.send(request.body(Body::empty()).unwrap()).await;
         assert_eq!((again.code, again.body.len()), (304, 0), "{name}");
         let stale = server.get(&format!("/openapi/v3/{name}?hash=OLD")).await;
@@ -145,10 +142,7 @@ async fn clients_of_version_2_find_every_kind_in_one_document() {
     assert_eq!(body["schema"]["$ref"], "#/definitions/io.k8s.api.apps.v1.Deployment");
     // Most clients in Go ask for it so.
     let asked = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf";
-    let request = Request::get("/openapi/v2")
-        .header("host", "x")
-        .header("authorization", format!("Bearer {TOKEN}"))
-        .header("accept", asked);
+    let request = admin_request("GET", "/openapi/v2").header("accept", asked);
     let answer = server.send(request.body(Body::empty()).unwrap()).await;
     assert_eq!((answer.code, first(&answer.body, 1)), (200, &b"2.0"[..]));
     let all: BTreeMap<&[u8], &[u8]> =
@@ -257,10 +251,7 @@ async fn streams_are_connections_with_parameters() {
 async fn documents_come_compressed_if_one_likes_and_never_as_something_else() {
     let server = Server::start().await;
     let ask = |name: &'static str, value: &'static str| {
-        let request = Request::get("/openapi/v3/apis/apps/v1")
-            .header("host", "x")
-            .header("authorization", format!("Bearer {TOKEN}"))
-            .header(name, value);
+        let request = admin_request("GET", "/openapi/v3/apis/apps/v1").header(name, value);
         server.send(request.body(Body::empty()).unwrap())
     };
     let plain = ask("accept", "application/json").await;

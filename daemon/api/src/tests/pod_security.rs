@@ -13,17 +13,9 @@ async fn with_namespace() -> Server {
     server
 }
 
-async fn patch(server: &Server, path: &str, patch: Value) -> Answer {
-    server.call("PATCH", path, "application/merge-patch+json", patch.to_string()).await
-}
-
 async fn label(server: &Server, mode: &str, value: &str) -> Answer {
-    patch(
-        server,
-        NAMESPACE,
-        json!({"metadata": {"labels": {format!("pod-security.kubernetes.io/{mode}"): value}}}),
-    )
-    .await
+    let labels = json!({format!("pod-security.kubernetes.io/{mode}"): value});
+    server.merge(NAMESPACE, &json!({"metadata": {"labels": labels}})).await
 }
 
 fn pod(name: &str, mut spec: Value) -> Value {
@@ -54,9 +46,9 @@ async fn a_namespace_label_is_enforced_on_new_pods_and_on_changes_of_what_runs()
     let why = "violates PodSecurity \"baseline:latest\": host namespaces (hostPID must not be true)";
     assert_refused(&server.post(PODS, &pod("new", json!({"hostPID": true}))).await, 403, why);
     let old = format!("{PODS}/old");
-    assert_eq!(patch(&server, &old, json!({"metadata": {"labels": {"a": "b"}}})).await.code, 200);
+    assert_eq!(server.merge(&old, &json!({"metadata": {"labels": {"a": "b"}}})).await.code, 200);
     let other_image = json!({"spec": {"containers": [{"name": "c", "image": "other"}]}});
-    assert_refused(&patch(&server, &old, other_image).await, 403, why);
+    assert_refused(&server.merge(&old, &other_image).await, 403, why);
 
     let plain = server.post(PODS, &pod("plain", json!({}))).await;
     assert_eq!((plain.code, plain.warnings.len()), (201, 0));
@@ -65,8 +57,8 @@ async fn a_namespace_label_is_enforced_on_new_pods_and_on_changes_of_what_runs()
         json!({"spec": {"ephemeralContainers": [container]}})
     };
     let path = format!("{PODS}/plain/ephemeralcontainers");
-    assert_refused(&patch(&server, &path, debugger(true)).await, 403, "privileged (container \"d\"");
-    assert_eq!(patch(&server, &path, debugger(false)).await.code, 200);
+    assert_refused(&server.merge(&path, &debugger(true)).await, 403, "privileged (container \"d\"");
+    assert_eq!(server.merge(&path, &debugger(false)).await.code, 200);
 
     assert_warned(&label(&server, "audit", "restricted").await, "no audit log");
     label(&server, "warn", "restricted").await;
@@ -125,14 +117,14 @@ async fn services_take_no_address_and_no_low_port_unless_the_namespace_is_exempt
     assert_eq!(server.post(SERVICES, &service("high", 1024, balancer.clone())).await.code, 201);
     assert_eq!(server.post(SERVICES, &service("inner", 22, json!({}))).await.code, 201);
     for change in [external, balancer] {
-        let changed = patch(&server, &format!("{SERVICES}/inner"), json!({"spec": change})).await;
+        let changed = server.merge(&format!("{SERVICES}/inner"), &json!({"spec": change})).await;
         assert_refused(&changed, 403, "gaggle.dev/privileged-services=true");
     }
     for change in [json!({"metadata": {"labels": {"a": "b"}}}), json!({"spec": {"externalIPs": null}})] {
-        assert_eq!(patch(&server, &format!("{SERVICES}/old"), change).await.code, 200);
+        assert_eq!(server.merge(&format!("{SERVICES}/old"), &change).await.code, 200);
     }
     let exempt = json!({"metadata": {"labels": {"gaggle.dev/privileged-services": "true"}}});
-    assert_eq!(patch(&server, NAMESPACE, exempt).await.code, 200);
+    assert_eq!(server.merge(NAMESPACE, &exempt).await.code, 200);
     for (service, _) in &refused {
         assert_eq!(server.post(SERVICES, service).await.code, 201);
     }

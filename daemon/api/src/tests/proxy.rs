@@ -6,7 +6,7 @@ use super::streams::{DEADLINE, next, send};
 use axum::body::{Body, Bytes};
 use axum::http::{Request, Version};
 use futures::StreamExt;
-use gaggle_sched::state::{Expect, Key, Resource, Write};
+use gaggle_sched::state::{Key, Resource};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -103,12 +103,11 @@ fn put_pod(server: &Server, name: &str, ports: Value) {
         "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]},
     });
     let key = Key::new(Resource::fixed("pods"), "default", name);
-    let write = Write::Put { key, value, expect: Expect::Absent, intent: None };
-    server.view.write(|store| store.apply(&write.into())).unwrap();
+    server.insert(key, value);
 }
 
 fn message(answer: &Answer) -> (u16, String) {
-    (answer.code, answer.json()["message"].as_str().unwrap_or_default().to_owned())
+    (answer.code, answer.message())
 }
 
 #[tokio::test]

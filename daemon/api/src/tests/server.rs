@@ -246,6 +246,12 @@ impl Server {
         std::fs::write(home.join("config"), config).unwrap();
     }
 
+    /// Plays a controller: stores a new object as it is, without the API's defaults and checks.
+    pub(crate) fn insert(&self, key: Key, value: Value) {
+        let write = Write::Put { key, value, expect: Expect::Absent, intent: None };
+        self.view.write(|store| store.apply(&write.into())).unwrap();
+    }
+
     /// Plays a controller or an agent: writes an object's status.
     pub(crate) fn set_status(&self, key: &Key, status: Value) {
         let uid = self.view.read(|store| store.get(key).unwrap().uid().to_owned());

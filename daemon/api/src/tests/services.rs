@@ -12,8 +12,8 @@ fn web(name: &str, kind: &str) -> Value {
 }
 
 async fn merge(server: &Server, name: &str, spec: Value) -> Answer {
-    let patch = json!({"spec": spec}).to_string();
-    server.call("PATCH", &format!("{SERVICES}/{name}"), "application/merge-patch+json", patch).await
+    let patch = json!({"spec": spec});
+    server.merge(&format!("{SERVICES}/{name}"), &patch).await
 }
 
 fn message(answer: &Answer) -> String {

@@ -128,8 +128,8 @@ async fn a_lease_is_replaced_only_by_who_has_read_it() {
         let expected = format!("{resource} \"a\" is invalid: {why}");
         assert_eq!((refused.code, &refused.json()["message"]), (422, &json!(expected)));
         assert_eq!(put(&path, &made).await.code, 200);
-        let patch = json!({"metadata": {"labels": {"a": "b"}}}).to_string();
-        assert_eq!(server.call("PATCH", &path, "application/merge-patch+json", patch).await.code, 200);
+        let patch = json!({"metadata": {"labels": {"a": "b"}}});
+        assert_eq!(server.merge(&path, &patch).await.code, 200);
     }
     let config_map = json!({"metadata": {"name": "a"}, "data": {"a": "b"}});
     let config_maps = format!("{DEFAULT}/configmaps");

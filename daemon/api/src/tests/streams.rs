@@ -5,7 +5,7 @@ use super::server::{CLOSED, Server, TOKEN};
 use crate::routes::stream::spdy::tests::{Client, Heard};
 use futures::{SinkExt, StreamExt};
 use gaggle_base::pods::{PIECE_BYTES, fake};
-use gaggle_sched::state::{Expect, Key, Resource, Write};
+use gaggle_sched::state::{Key, Resource};
 use serde_json::{Value, json};
 use std::process::Stdio;
 use std::time::Duration;
@@ -29,8 +29,7 @@ pub(crate) fn put_pod(server: &Server, name: &str, node: Option<&str>, container
         "spec": {"nodeName": node, "containers": containers},
         "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]},
     });
-    let write = Write::Put { key, value, expect: Expect::Absent, intent: None };
-    server.view.write(|store| store.apply(&write.into())).unwrap();
+    server.insert(key, value);
 }
 
 /// kubectl, by WebSockets as it does on its own, or by SPDY as older ones do.

@@ -2,7 +2,7 @@
 
 use super::protobuf::{enveloped, number, sized};
 use super::server::{Server, token_of};
-use gaggle_sched::state::{Expect, Key, Resource, Write};
+use gaggle_sched::state::{Key, Resource};
 use serde_json::{Value, json};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -78,8 +78,7 @@ async fn what_an_earlier_build_stored_as_it_was_typed_can_be_edited() {
         object["metadata"] = json!({"name": "a", "namespace": "default", "uid": "u"});
         let stored = object.pointer(at).unwrap().clone();
         let key = Key::new(Resource::fixed(resource), "default", "a");
-        let write = Write::Put { key, value: object, expect: Expect::Absent, intent: None };
-        server.view.write(|store| store.apply(&write.into())).unwrap();
+        server.insert(key, object);
         let path = format!("{path}/a");
         let answer = server.call("PATCH", &path, "application/merge-patch+json", patch.clone()).await;
         let edited = answer.json();
@@ -103,10 +102,9 @@ async fn what_is_fixed_and_was_stored_with_empty_maps_can_be_labelled() {
         ("configmaps", "default", "/api/v1/namespaces/default/configmaps/a", map),
     ] {
         let key = Key::new(Resource::fixed(resource), namespace, "a");
-        let write = Write::Put { key, value: object, expect: Expect::Absent, intent: None };
-        server.view.write(|store| store.apply(&write.into())).unwrap();
-        let patch = json!({"metadata": {"labels": {"b": "c"}}}).to_string();
-        let answer = server.call("PATCH", path, "application/merge-patch+json", patch).await;
+        server.insert(key, object);
+        let patch = json!({"metadata": {"labels": {"b": "c"}}});
+        let answer = server.merge(path, &patch).await;
         assert_eq!(answer.code, 200, "{}", answer.json());
     }
 }
@@ -121,12 +119,8 @@ async fn a_pod_that_would_not_be_accepted_today_can_still_be_let_go() {
     let object = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
     assert_eq!(server.post(PODS, &object).await.code, 422, "it is not accepted");
     let key = Key::new(Resource::fixed("pods"), "default", "a");
-    let write = Write::Put { key, value: object, expect: Expect::Absent, intent: None };
-    server.view.write(|store| store.apply(&write.into())).unwrap();
-    let patch = async |patch: Value| {
-        let patch = patch.to_string();
-        server.call("PATCH", &format!("{PODS}/a"), "application/merge-patch+json", patch).await
-    };
+    server.insert(key, object);
+    let patch = async |patch: Value| server.merge(&format!("{PODS}/a"), &patch).await;
     let worse = patch(json!({"metadata": {"labels": {"a b": "c"}}})).await;
     let causes = worse.json()["details"]["causes"].clone();
     assert_eq!((worse.code, causes.as_array().unwrap().len()), (422, 1), "{causes}");
