@@ -8,7 +8,7 @@ use super::pods;
 use super::{Controller, Note, Plan, Settings, controllers, deletion};
 use crate::scheduler::{Fencing, Round, schedule};
 use crate::state::{Expect, Key, Revision, Store, Txn, Write, resource_of};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
@@ -77,9 +77,7 @@ impl World {
             round: Round::default(),
             anew: None,
         };
-        for (index, controller) in world.controllers.iter().enumerate() {
-            world.queue.extend(controller.all(&world.store).into_iter().map(|key| (index, key)));
-        }
+        world.queue_all();
         world
     }
 
@@ -96,10 +94,15 @@ impl World {
     pub(crate) fn with_store(&self, store: Store) -> Self {
         let (now, reports) = (self.now.clone(), self.reports.clone());
         let mut world = Self { seen: store.revision(), store, now, reports, ..Self::new(self.dice.0) };
-        for (index, controller) in world.controllers.iter().enumerate() {
-            world.queue.extend(controller.all(&world.store).into_iter().map(|key| (index, key)));
-        }
+        world.queue_all();
         world
+    }
+
+    /// Queues every key of every controller, as a leader does when it begins.
+    fn queue_all(&mut self) {
+        for (index, controller) in self.controllers.iter().enumerate() {
+            self.queue.extend(controller.all(&self.store).into_iter().map(|key| (index, key)));
+        }
     }
 
     pub(crate) fn join(&mut self, name: &str) {
@@ -190,6 +193,22 @@ impl World {
         self.txn(write.into());
     }
 
+    /// Changes the image of the first container of a workload's template.
+    pub(crate) fn set_image(&mut self, key: &Key, image: &str) {
+        self.edit(key, |value| value["spec"]["template"]["spec"]["containers"][0]["image"] = json!(image));
+    }
+
+    /// Writes an object's status, as its agent or controller would.
+    pub(crate) fn set_status(&mut self, key: &Key, status: Value) {
+        let uid = self.store.get(key).unwrap().uid().to_owned();
+        self.txn(Write::Status { key: key.clone(), uid, status, seen: None }.into());
+    }
+
+    /// Creates a ResourceQuota in the namespace `default`.
+    pub(crate) fn quota(&mut self, name: &str, hard: Value) -> Key {
+        self.create::<ResourceQuota>("default", name, json!({"metadata": {}, "spec": {"hard": hard}}))
+    }
+
     pub(crate) fn delete(&mut self, key: &Key) {
         let object = self.store.get(key).unwrap().clone();
         if let Some(write) = deletion::delete(key, &object, deletion::Grace::AsSpecified, &self.now) {
@@ -200,9 +219,7 @@ impl World {
     pub(crate) fn txn(&mut self, txn: Txn) {
         // A refusal is part of the game: somebody was faster, and the key comes round again.
         if self.store.apply(&txn).is_err() {
-            for (index, controller) in self.controllers.iter().enumerate() {
-                self.queue.extend(controller.all(&self.store).into_iter().map(|key| (index, key)));
-            }
+            self.queue_all();
         }
         let changes = self.store.changes_after(self.seen).unwrap();
         self.seen = self.store.revision();
@@ -276,6 +293,12 @@ impl World {
         pods.map(|(key, object)| (key, (*object.typed::<Pod>().unwrap()).clone())).collect()
     }
 
+    /// The image of each pod's first container.
+    pub(crate) fn images(&self) -> Vec<String> {
+        let image = |pod: &Pod| pod.spec.as_ref().unwrap().containers[0].image.clone().unwrap();
+        self.pods().iter().map(|(_, pod)| image(pod)).collect()
+    }
+
     /// The agent of one pod takes one step; `false` if no agent has anything to do.
     pub(crate) fn agent_one(&mut self, act: &mut dyn FnMut(&Pod) -> Act) -> bool {
         let alive = |pod: &Pod| {
@@ -323,8 +346,7 @@ impl World {
                 "state": {"terminated": ended}
             }]);
         }
-        let uid = pod.metadata.uid.clone().unwrap();
-        self.txn(Write::Status { key, uid, status, seen: None }.into());
+        self.set_status(&key, status);
         true
     }
 

@@ -23,6 +23,12 @@ pub(super) fn node(world: &mut World, name: &str, cpu: &str, edit: impl FnOnce(&
     world.create::<Node>("", name, value)
 }
 
+fn add_nodes(world: &mut World, names: &[&str], cpu: &str) {
+    for name in names {
+        node(world, name, cpu, |_| ());
+    }
+}
+
 pub(super) fn pod(world: &mut World, name: &str, spec: Value) -> Key {
     let mut spec = spec;
     if spec.get("containers").is_none() {
@@ -74,9 +80,7 @@ fn a_binding_names_its_node_and_its_leader() {
 fn a_pod_that_requires_a_directory_waits_for_a_node_that_has_found_it() {
     use crate::required_paths::{ABSENT, REQUIRE, UNCHECKED, publish};
     let mut world = World::new(1);
-    for name in ["a", "b"] {
-        node(&mut world, name, "4", |_| ());
-    }
+    add_nodes(&mut world, &["a", "b"], "4");
     let key = pod(&mut world, "one", json!({"volumes": [{"name": "v", "hostPath": {"path": "/cvmfs"}}]}));
     world.edit(&key, |pod| pod["metadata"]["annotations"] = json!({REQUIRE: "true"}));
     for (name, has_it) in [("a", false), ("b", true)] {
@@ -215,9 +219,7 @@ fn the_important_come_first_and_gates_are_waited_for() {
 #[test]
 fn what_is_there_already_and_what_is_preferred_for_decide() {
     let mut world = World::new(5);
-    for name in ["a", "b", "c"] {
-        node(&mut world, name, "8", |_| ());
-    }
+    add_nodes(&mut world, &["a", "b", "c"], "8");
     let near = pod(&mut world, "near", json!({}));
     run(&mut world, &[("b", "busybox:latest")]);
     assert_eq!(place_of(&world, &near).as_deref(), Some("b"), "the image is there");
@@ -233,9 +235,7 @@ fn what_is_there_already_and_what_is_preferred_for_decide() {
 #[test]
 fn pods_of_one_owner_spread() {
     let mut world = World::new(6);
-    for name in ["a", "b", "c"] {
-        node(&mut world, name, "8", |_| ());
-    }
+    add_nodes(&mut world, &["a", "b", "c"], "8");
     let owner = json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "u", "controller": true}]);
     let keys: Vec<Key> = (0..6)
         .map(|number| {
@@ -259,9 +259,7 @@ fn anti_affinity_and_spread_hold_within_one_call() {
         {"topologyKey": "kubernetes.io/hostname", "labelSelector": labels}
     ]}}});
     let mut world = World::new(7);
-    for name in ["a", "b"] {
-        node(&mut world, name, "8", |_| ());
-    }
+    add_nodes(&mut world, &["a", "b"], "8");
     let keys: Vec<Key> = (0..3).map(|number| pod(&mut world, &format!("p{number}"), apart.clone())).collect();
     run(&mut world, &[]);
     let placed: BTreeSet<String> = keys.iter().filter_map(|key| place_of(&world, key)).collect();
@@ -304,9 +302,7 @@ fn pods_go_where_they_and_their_neighbours_like_it() {
     .enumerate()
     {
         let mut world = World::new(10);
-        for name in ["a", "b", "c"] {
-            node(&mut world, name, "8", |_| ());
-        }
+        add_nodes(&mut world, &["a", "b", "c"], "8");
         let mut spec = placed;
         spec["nodeName"] = json!("b");
         spec["containers"] = json!([{"name": "main"}]);
@@ -373,9 +369,7 @@ fn preferences_take_no_time_where_there_is_no_choice_and_no_more_for_many_replic
 #[test]
 fn replicas_that_preference_to_be_together_are() {
     let mut world = World::new(11);
-    for name in ["a", "b", "c"] {
-        node(&mut world, name, "8", |_| ());
-    }
+    add_nodes(&mut world, &["a", "b", "c"], "8");
     let owner = json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": "u", "controller": true}]);
     let mut spec = preference("podAffinity", "web");
     spec["containers"] = json!([{"name": "main"}]);
@@ -416,9 +410,7 @@ fn pod_affinity_lets_the_first_of_a_group_in() {
         {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "web"}}}
     ]}}});
     let mut world = World::new(9);
-    for name in ["a", "b"] {
-        node(&mut world, name, "8", |_| ());
-    }
+    add_nodes(&mut world, &["a", "b"], "8");
     let keys: Vec<Key> =
         (0..4).map(|number| pod(&mut world, &format!("p{number}"), together.clone())).collect();
     run(&mut world, &[]);

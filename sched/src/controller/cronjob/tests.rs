@@ -1,6 +1,6 @@
 use super::*;
 use crate::controller::harness::{Act, World};
-use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
+use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 
 /// The harness begins at 22:13:20, so that a minute begins after 40 s.
@@ -172,8 +172,7 @@ fn a_job_that_the_status_forgot_is_put_back() {
 #[test]
 fn a_job_that_is_forbidden_is_made_when_there_is_room() {
     let mut world = World::with_nodes(8, 1);
-    let quota = json!({"metadata": {}, "spec": {"hard": {"count/jobs.batch": "0"}}});
-    let quota = world.create::<ResourceQuota>("default", "none", quota);
+    let quota = world.quota("none", json!({"count/jobs.batch": "0"}));
     let key = world.create::<CronJob>("default", "tick", manifest("* * * * *", json!({})));
     run(&mut world, Act::Serve);
     world.advance(TO_THE_MINUTE);

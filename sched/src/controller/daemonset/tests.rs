@@ -1,6 +1,5 @@
 use super::*;
 use crate::controller::harness::{Act, World};
-use crate::state::Write;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -25,6 +24,10 @@ fn with(pointer: &str, value: Value) -> Value {
     manifest
 }
 
+fn create(world: &mut World, manifest: Value) -> Key {
+    world.create::<DaemonSet>("default", "probe", manifest)
+}
+
 /// Nodes and images of the pods that are not on their way out, in order.
 fn places(world: &World) -> Vec<(String, String)> {
     let pods = world.pods().into_iter().filter(|(_, pod)| pods::is_active(pod));
@@ -42,10 +45,6 @@ fn nodes(world: &World) -> Vec<String> {
     places(world).into_iter().map(|(node, _)| node).collect()
 }
 
-fn set_image(world: &mut World, key: &Key, image: &str) {
-    world.edit(key, |value| value["spec"]["template"]["spec"]["containers"][0]["image"] = json!(image));
-}
-
 fn node_key(name: &str) -> Key {
     Key::of::<Node>("", name)
 }
@@ -53,7 +52,7 @@ fn node_key(name: &str) -> Key {
 #[test]
 fn every_desktop_has_one_also_one_that_joins_later() {
     let mut world = World::with_nodes(1, 3);
-    let key = world.create::<DaemonSet>("default", "probe", manifest());
+    let key = create(&mut world, manifest());
     world.run();
     assert_eq!(nodes(&world), ["desk-0", "desk-1", "desk-2"]);
     let status = &world.value(&key)["status"];
@@ -79,11 +78,7 @@ fn every_desktop_has_one_also_one_that_joins_later() {
 #[test]
 fn labels_and_taints_choose_the_nodes() {
     let mut world = World::with_nodes(2, 3);
-    let key = world.create::<DaemonSet>(
-        "default",
-        "probe",
-        with("/spec/template/spec/nodeSelector", json!({"disk": "fast"})),
-    );
+    let key = create(&mut world, with("/spec/template/spec/nodeSelector", json!({"disk": "fast"})));
     world.edit(&node_key("desk-1"), |node| node["metadata"]["labels"]["disk"] = json!("fast"));
     world.edit(&node_key("desk-2"), |node| node["metadata"]["labels"]["disk"] = json!("fast"));
     world.run();
@@ -106,9 +101,9 @@ fn labels_and_taints_choose_the_nodes() {
 #[test]
 fn a_roll_out_leaves_all_but_one_serving() {
     let mut world = World::with_nodes(3, 4);
-    let key = world.create::<DaemonSet>("default", "probe", manifest());
+    let key = create(&mut world, manifest());
     world.run();
-    set_image(&mut world, &key, "probe:2");
+    world.set_image(&key, "probe:2");
     world.settle(&mut |_| Act::Serve, &mut |world| {
         let serving =
             world.pods().iter().filter(|(_, pod)| pods::is_active(pod) && pods::is_ready(pod)).count();
@@ -134,10 +129,9 @@ fn a_roll_out_leaves_all_but_one_serving() {
 fn with_surge_the_new_one_serves_before_the_old_one_goes() {
     let mut world = World::with_nodes(4, 3);
     let rolling = json!({"maxUnavailable": 0, "maxSurge": 2});
-    let key =
-        world.create::<DaemonSet>("default", "probe", with("/spec/updateStrategy/rollingUpdate", rolling));
+    let key = create(&mut world, with("/spec/updateStrategy/rollingUpdate", rolling));
     world.run();
-    set_image(&mut world, &key, "probe:2");
+    world.set_image(&key, "probe:2");
     let mut most = 0;
     world.settle(&mut |_| Act::Serve, &mut |world| {
         let ready = world.pods().into_iter().filter(|(_, pod)| pods::is_active(pod) && pods::is_ready(pod));
@@ -153,13 +147,9 @@ fn with_surge_the_new_one_serves_before_the_old_one_goes() {
 #[test]
 fn on_delete_replaces_nothing_by_itself() {
     let mut world = World::with_nodes(5, 2);
-    let key = world.create::<DaemonSet>(
-        "default",
-        "probe",
-        with("/spec/updateStrategy", json!({"type": "OnDelete"})),
-    );
+    let key = create(&mut world, with("/spec/updateStrategy", json!({"type": "OnDelete"})));
     world.run();
-    set_image(&mut world, &key, "probe:2");
+    world.set_image(&key, "probe:2");
     world.run();
     assert!(places(&world).iter().all(|(_, image)| image == "probe:1"));
     let pod = world.pods()[0].0.clone();
@@ -172,7 +162,7 @@ fn on_delete_replaces_nothing_by_itself() {
 #[test]
 fn a_desktop_that_is_off_holds_nothing_up_and_keeps_its_pod() {
     let mut world = World::with_nodes(6, 3);
-    let key = world.create::<DaemonSet>("default", "probe", manifest());
+    let key = create(&mut world, manifest());
     world.run();
     let uid_on = |world: &World, node: &str| {
         let pods = world.pods();
@@ -189,7 +179,7 @@ fn a_desktop_that_is_off_holds_nothing_up_and_keeps_its_pod() {
     assert_eq!((uid_on(&world, "desk-0"), nodes(&world).len()), (before, 3), "it goes on where it was");
     world.kill_node("desk-0");
     world.run();
-    set_image(&mut world, &key, "probe:2");
+    world.set_image(&key, "probe:2");
     world.run();
     let status = &world.value(&key)["status"];
     assert_eq!((&status["updatedNumberScheduled"], &status["numberAvailable"]), (&json!(2), &json!(2)));
@@ -201,12 +191,10 @@ fn a_desktop_that_is_off_holds_nothing_up_and_keeps_its_pod() {
 #[test]
 fn one_that_failed_is_made_again_but_not_without_a_pause() {
     let mut world = World::with_nodes(7, 1);
-    world.create::<DaemonSet>("default", "probe", manifest());
+    create(&mut world, manifest());
     world.run();
     let key = world.pods()[0].0.clone();
-    let uid = world.value(&key)["metadata"]["uid"].as_str().unwrap().to_owned();
-    let status = json!({"phase": "Failed"});
-    world.txn(Write::Status { key: key.clone(), uid, status, seen: None }.into());
+    world.set_status(&key, json!({"phase": "Failed"}));
     world.run();
     assert!(world.store.get(&key).is_some(), "it was made this very second");
     world.advance(FAILED_WAIT.as_secs() as i64);
@@ -218,10 +206,9 @@ fn one_that_failed_is_made_again_but_not_without_a_pause() {
 #[test]
 fn what_is_forbidden_holds_up_no_other_node() {
     let mut world = World::with_nodes(8, 2);
-    world.create::<DaemonSet>("default", "probe", manifest());
+    create(&mut world, manifest());
     world.run();
-    let quota = json!({"metadata": {}, "spec": {"hard": {"pods": "2"}}});
-    world.create::<k8s_openapi::api::core::v1::ResourceQuota>("default", "two", quota);
+    world.quota("two", json!({"pods": "2"}));
     world.join("a-desk");
     world.run();
     assert_eq!(nodes(&world), ["desk-0", "desk-1"]);
@@ -237,13 +224,11 @@ fn what_is_forbidden_holds_up_no_other_node() {
 #[test]
 fn what_has_ended_but_is_held_has_a_successor() {
     let mut world = World::with_nodes(9, 1);
-    world.create::<DaemonSet>("default", "probe", manifest());
+    create(&mut world, manifest());
     world.run();
     let key = world.pods()[0].0.clone();
     world.edit(&key, |value| value["metadata"]["finalizers"] = json!(["example.com/hold"]));
-    let uid = world.value(&key)["metadata"]["uid"].as_str().unwrap().to_owned();
-    let status = json!({"phase": "Failed"});
-    world.txn(Write::Status { key: key.clone(), uid, status, seen: None }.into());
+    world.set_status(&key, json!({"phase": "Failed"}));
     world.delete(&key);
     world.run();
     assert!(world.store.get(&key).is_some(), "its finalizer holds it");
@@ -254,13 +239,12 @@ fn what_has_ended_but_is_held_has_a_successor() {
 fn a_node_without_a_daemon_is_no_surge() {
     let mut world = World::with_nodes(10, 2);
     let rolling = json!({"maxUnavailable": 0, "maxSurge": 1});
-    let key =
-        world.create::<DaemonSet>("default", "probe", with("/spec/updateStrategy/rollingUpdate", rolling));
+    let key = create(&mut world, with("/spec/updateStrategy/rollingUpdate", rolling));
     world.run();
     let (stopping, _) =
         world.pods().into_iter().find(|(_, pod)| pods::node_of(pod) == Some("desk-0")).unwrap();
     world.delete(&stopping);
-    set_image(&mut world, &key, "probe:2");
+    world.set_image(&key, "probe:2");
     // No agent does anything: the pod takes its time to stop.
     while world.reconcile_one() {}
     let new = world.pods().into_iter().filter(|(_, pod)| pods::node_of(pod).is_none());
@@ -271,13 +255,11 @@ fn a_node_without_a_daemon_is_no_surge() {
 #[test]
 fn one_of_the_future_is_replaced_at_once() {
     let mut world = World::with_nodes(11, 1);
-    world.create::<DaemonSet>("default", "probe", manifest());
+    create(&mut world, manifest());
     world.run();
     world.advance(-3600);
     let key = world.pods()[0].0.clone();
-    let uid = world.value(&key)["metadata"]["uid"].as_str().unwrap().to_owned();
-    let status = json!({"phase": "Failed"});
-    world.txn(Write::Status { key: key.clone(), uid, status, seen: None }.into());
+    world.set_status(&key, json!({"phase": "Failed"}));
     world.run();
     assert!(world.store.get(&key).is_none(), "the clock was set back an hour: that is no reason to wait one");
     assert_eq!(nodes(&world), ["desk-0"]);
@@ -293,15 +275,14 @@ proptest! {
     ) {
         let mut world = World::with_nodes(seed, 3);
         let rolling = json!({"maxUnavailable": u8::from(!surge), "maxSurge": u8::from(surge)});
-        let key = world
-            .create::<DaemonSet>("default", "probe", with("/spec/updateStrategy/rollingUpdate", rolling));
+        let key = create(&mut world, with("/spec/updateStrategy/rollingUpdate", rolling));
         for event in events {
             for _ in 0..15 {
                 world.step(&mut |_| Act::Serve);
             }
             match event {
-                0 => set_image(&mut world, &key, "probe:2"),
-                1 => set_image(&mut world, &key, "probe:3"),
+                0 => world.set_image(&key, "probe:2"),
+                1 => world.set_image(&key, "probe:3"),
                 2 => world.kill_node("desk-0"),
                 3 => world.revive_node("desk-0"),
                 4 => world.join("desk-9"),

@@ -1,6 +1,5 @@
 use super::*;
 use crate::controller::harness::{Act, World};
-use k8s_openapi::api::core::v1::Pod;
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -21,15 +20,6 @@ fn manifest(replicas: i32, strategy: Value) -> Value {
 
 fn rolling(surge: Value, unavailable: Value) -> Value {
     json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}})
-}
-
-fn set_image(world: &mut World, key: &Key, image: &str) {
-    world.edit(key, |value| value["spec"]["template"]["spec"]["containers"][0]["image"] = json!(image));
-}
-
-fn images(world: &World) -> Vec<String> {
-    let image = |pod: &Pod| pod.spec.as_ref().unwrap().containers[0].image.clone().unwrap();
-    world.pods().iter().map(|(_, pod)| image(pod)).collect()
 }
 
 fn condition<'a>(world: &'a World, key: &Key, type_: &str) -> (&'a str, &'a str) {
@@ -60,12 +50,12 @@ fn a_rollback_takes_the_old_replica_set_and_a_new_revision() {
     let mut world = World::with_nodes(2, 3);
     let key = world.create::<Deployment>("default", "web", manifest(2, json!(null)));
     world.run();
-    set_image(&mut world, &key, "web:2");
+    world.set_image(&key, "web:2");
     world.run();
-    assert_eq!(images(&world), ["web:2", "web:2"]);
-    set_image(&mut world, &key, "web:1");
+    assert_eq!(world.images(), ["web:2", "web:2"]);
+    world.set_image(&key, "web:1");
     world.run();
-    assert_eq!(images(&world), ["web:1", "web:1"]);
+    assert_eq!(world.images(), ["web:1", "web:1"]);
     assert_eq!(world.value(&key)["metadata"]["annotations"]["deployment.kubernetes.io/revision"], "3");
     assert_eq!(world.store.list_as::<ReplicaSet>(None).len(), 2);
 }
@@ -77,7 +67,7 @@ fn history_is_bounded() {
     wanted["spec"]["revisionHistoryLimit"] = json!(2);
     let key = world.create::<Deployment>("default", "web", wanted);
     for number in 0..6 {
-        set_image(&mut world, &key, &format!("web:{number}"));
+        world.set_image(&key, &format!("web:{number}"));
         world.run();
     }
     assert_eq!(world.store.list_as::<ReplicaSet>(None).len(), 3, "the current one and two to go back to");
@@ -88,14 +78,14 @@ fn recreate_never_mixes_revisions() {
     let mut world = World::with_nodes(4, 3);
     let key = world.create::<Deployment>("default", "web", manifest(3, json!({"type": "Recreate"})));
     world.run();
-    set_image(&mut world, &key, "web:2");
+    world.set_image(&key, "web:2");
     world.settle(&mut |_| Act::Serve, &mut |world| {
-        let mut images = images(world);
+        let mut images = world.images();
         images.sort();
         images.dedup();
         assert!(images.len() <= 1, "{images:?} at once");
     });
-    assert_eq!(images(&world).len(), 3);
+    assert_eq!(world.images().len(), 3);
 }
 
 #[test]
@@ -104,14 +94,14 @@ fn a_paused_deployment_scales_but_does_not_roll() {
     let key = world.create::<Deployment>("default", "web", manifest(2, json!(null)));
     world.run();
     world.edit(&key, |value| value["spec"]["paused"] = json!(true));
-    set_image(&mut world, &key, "web:2");
+    world.set_image(&key, "web:2");
     world.edit(&key, |value| value["spec"]["replicas"] = json!(4));
     world.run();
-    assert_eq!(images(&world), ["web:1"; 4]);
+    assert_eq!(world.images(), ["web:1"; 4]);
     assert_eq!(condition(&world, &key, "Progressing"), ("Unknown", "DeploymentPaused"));
     world.edit(&key, |value| value["spec"]["paused"] = json!(false));
     world.run();
-    assert_eq!(images(&world), ["web:2"; 4]);
+    assert_eq!(world.images(), ["web:2"; 4]);
 }
 
 #[test]
@@ -137,9 +127,9 @@ fn a_broken_revision_does_not_block_the_one_that_mends_it() {
     world.run();
     assert!(world.pods().iter().any(|(_, pod)| pods::node_of(pod).is_none()));
     world.edit(&key, |value| value["spec"]["template"]["spec"]["nodeSelector"] = json!(null));
-    set_image(&mut world, &key, "web:3");
+    world.set_image(&key, "web:3");
     world.run();
-    assert_eq!(images(&world), ["web:3"; 4]);
+    assert_eq!(world.images(), ["web:3"; 4]);
 }
 
 #[test]
@@ -166,19 +156,17 @@ fn a_change_of_size_in_the_middle_of_a_rollout_is_shared_out() {
 #[test]
 fn it_says_what_its_namespace_forbids() {
     let mut world = World::with_nodes(41, 1);
-    let hard = json!({"pods": "1", "count/replicasets.apps": "1"});
-    let quota = json!({"metadata": {}, "spec": {"hard": hard}});
-    world.create::<k8s_openapi::api::core::v1::ResourceQuota>("default", "few", quota);
+    world.quota("few", json!({"pods": "1", "count/replicasets.apps": "1"}));
     let key = world.create::<Deployment>("default", "web", manifest(2, rolling(json!(1), json!(0))));
     world.run();
     assert_eq!(world.pods().len(), 1);
     assert_eq!(condition(&world, &key, "ReplicaFailure"), ("True", "FailedCreate"));
-    set_image(&mut world, &key, "web:2");
+    world.set_image(&key, "web:2");
     world.run();
     assert_eq!(condition(&world, &key, "Progressing"), ("False", "ReplicaSetCreateError"));
     let said = world.said("ReplicaSetCreateError")[0];
     assert!(said.contains("replicasets.apps \"web-") && said.contains("exceeded quota: few"), "{said}");
-    assert_eq!(images(&world), ["web:1"]);
+    assert_eq!(world.images(), ["web:1"]);
 }
 
 proptest! {
@@ -195,7 +183,7 @@ proptest! {
         let key = world.create::<Deployment>("default", "web", manifest(replicas, strategy));
         world.run();
         for number in 0..images {
-            set_image(&mut world, &key, &format!("web:{}", number + 2));
+            world.set_image(&key, &format!("web:{}", number + 2));
             let steps = world.dice.roll(60);
             // Sometimes the next change comes in the middle of the rollout.
             for step in 0.. {
@@ -212,7 +200,7 @@ proptest! {
             }
         }
         let wanted = format!("web:{}", images + 1);
-        let found = super::tests::images(&world);
+        let found = world.images();
         prop_assert_eq!(found.len() as i32, replicas);
         prop_assert!(found.iter().all(|image| *image == wanted));
     }

@@ -1,6 +1,5 @@
 use super::*;
 use crate::controller::harness::{Act, World};
-use k8s_openapi::api::core::v1::ResourceQuota;
 use serde_json::json;
 
 fn manifest(replicas: i32) -> serde_json::Value {
@@ -102,8 +101,7 @@ fn a_lost_pod_is_made_again_elsewhere() {
 #[test]
 fn what_is_forbidden_is_told_in_the_status_and_asked_for_now_and_then() {
     let mut world = World::with_nodes(6, 1);
-    let quota = json!({"metadata": {}, "spec": {"hard": {"pods": "2"}}});
-    let quota = world.create::<ResourceQuota>("default", "few", quota);
+    let quota = world.quota("few", json!({"pods": "2"}));
     let key = world.create::<ReplicaSet>("default", "web", manifest(1201));
     world.run();
     assert_eq!(world.pods().len(), 2);

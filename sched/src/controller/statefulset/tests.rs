@@ -24,15 +24,6 @@ fn names(world: &World) -> Vec<String> {
     world.pods().into_iter().map(|(key, _)| key.name).collect()
 }
 
-fn images(world: &World) -> Vec<String> {
-    let image = |pod: &Pod| pod.spec.as_ref().unwrap().containers[0].image.clone().unwrap();
-    world.pods().iter().map(|(_, pod)| image(pod)).collect()
-}
-
-fn set_image(world: &mut World, key: &Key, image: &str) {
-    world.edit(key, |value| value["spec"]["template"]["spec"]["containers"][0]["image"] = json!(image));
-}
-
 #[test]
 fn pods_have_their_own_names_and_come_one_after_the_other() {
     let mut world = World::with_nodes(1, 2);
@@ -94,12 +85,12 @@ fn a_broken_set_is_mended_by_its_next_template_where_the_order_is_of_no_matter()
     parallel["spec"]["podManagementPolicy"] = json!("Parallel");
     let key = world.create::<StatefulSet>("default", "db", parallel);
     world.run();
-    set_image(&mut world, &key, "broken");
+    world.set_image(&key, "broken");
     run_with_broken_pods(&mut world);
-    assert_eq!(images(&world), ["db:1", "db:1", "broken"], "one that does not serve holds up the others");
-    set_image(&mut world, &key, "db:2");
+    assert_eq!(world.images(), ["db:1", "db:1", "broken"], "one that does not serve holds up the others");
+    world.set_image(&key, "db:2");
     run_with_broken_pods(&mut world);
-    assert_eq!(images(&world), ["db:2", "db:2", "db:2"]);
+    assert_eq!(world.images(), ["db:2", "db:2", "db:2"]);
     let status = &world.value(&key)["status"];
     assert_eq!(
         (&status["readyReplicas"], &status["currentRevision"]),
@@ -111,14 +102,14 @@ fn a_broken_set_is_mended_by_its_next_template_where_the_order_is_of_no_matter()
 fn a_broken_pod_of_an_ordered_set_is_to_be_deleted_by_hand() {
     let mut world = World::with_nodes(34, 2);
     let key = world.create::<StatefulSet>("default", "db", manifest(2));
-    set_image(&mut world, &key, "broken");
+    world.set_image(&key, "broken");
     run_with_broken_pods(&mut world);
-    set_image(&mut world, &key, "db:2");
+    world.set_image(&key, "db:2");
     run_with_broken_pods(&mut world);
-    assert_eq!(images(&world), ["broken"], "as Kubernetes has it: what comes next waits for it to be ready");
+    assert_eq!(world.images(), ["broken"], "as Kubernetes has it: what comes next waits for it to be ready");
     world.delete(&Key::of::<Pod>("default", "db-0"));
     run_with_broken_pods(&mut world);
-    assert_eq!(images(&world), ["db:2", "db:2"]);
+    assert_eq!(world.images(), ["db:2", "db:2"]);
 }
 
 #[test]
@@ -129,30 +120,30 @@ fn a_roll_out_goes_from_the_last_to_the_first_and_stops_at_the_partition() {
         json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}});
     let key = world.create::<StatefulSet>("default", "db", partitioned);
     world.run();
-    set_image(&mut world, &key, "db:2");
+    world.set_image(&key, "db:2");
     world.settle(&mut |_| Act::Serve, &mut |world| {
         let ready =
             world.pods().iter().filter(|(_, pod)| pods::is_active(pod) && pods::is_ready(pod)).count();
         assert!(ready >= 2, "one at a time");
-        let new: Vec<bool> = images(world).iter().map(|image| image == "db:2").collect();
+        let new: Vec<bool> = world.images().iter().map(|image| image == "db:2").collect();
         assert!(new.is_sorted(), "from the last: {new:?}");
     });
-    assert_eq!(images(&world), ["db:1", "db:2", "db:2"]);
+    assert_eq!(world.images(), ["db:1", "db:2", "db:2"]);
     // One below the partition comes back as what it was.
     world.delete(&Key::of::<Pod>("default", "db-0"));
     world.run();
-    assert_eq!(images(&world), ["db:1", "db:2", "db:2"]);
+    assert_eq!(world.images(), ["db:1", "db:2", "db:2"]);
     world.edit(&key, |value| value["spec"]["updateStrategy"]["rollingUpdate"]["partition"] = json!(0));
     world.run();
-    assert_eq!(images(&world), ["db:2", "db:2", "db:2"]);
+    assert_eq!(world.images(), ["db:2", "db:2", "db:2"]);
     let status = &world.value(&key)["status"];
     assert_eq!(status["currentRevision"], status["updateRevision"]);
     let revisions = world.store.list_as::<ControllerRevision>(None);
     assert_eq!(revisions.len(), 2);
     // Back to the first: no third revision, and it is the newest.
-    set_image(&mut world, &key, "db:1");
+    world.set_image(&key, "db:1");
     world.run();
-    assert_eq!(images(&world), ["db:1", "db:1", "db:1"]);
+    assert_eq!(world.images(), ["db:1", "db:1", "db:1"]);
     let revisions = world.store.list_as::<ControllerRevision>(None);
     assert_eq!(revisions.iter().map(|one| one.revision).collect::<BTreeSet<_>>().len(), 2);
 }
@@ -164,12 +155,12 @@ fn on_delete_replaces_nothing_by_itself() {
     by_hand["spec"]["updateStrategy"] = json!({"type": "OnDelete"});
     let key = world.create::<StatefulSet>("default", "db", by_hand);
     world.run();
-    set_image(&mut world, &key, "db:2");
+    world.set_image(&key, "db:2");
     world.run();
-    assert_eq!(images(&world), ["db:1", "db:1"]);
+    assert_eq!(world.images(), ["db:1", "db:1"]);
     world.delete(&Key::of::<Pod>("default", "db-0"));
     world.run();
-    assert_eq!(images(&world), ["db:2", "db:1"]);
+    assert_eq!(world.images(), ["db:2", "db:1"]);
 }
 
 #[test]
@@ -179,7 +170,7 @@ fn old_templates_are_forgotten() {
     short["spec"]["revisionHistoryLimit"] = json!(2);
     let key = world.create::<StatefulSet>("default", "db", short);
     for version in 1..8 {
-        set_image(&mut world, &key, &format!("db:{version}"));
+        world.set_image(&key, &format!("db:{version}"));
         world.run();
     }
     assert_eq!(world.store.list_as::<ControllerRevision>(None).len(), 3, "two and the newest");
@@ -246,8 +237,7 @@ fn a_desktop_that_comes_back_in_time_keeps_its_identity() {
 #[test]
 fn in_parallel_what_is_forbidden_is_asked_for_once() {
     let mut world = World::with_nodes(31, 1);
-    let quota = json!({"metadata": {}, "spec": {"hard": {"pods": "1"}}});
-    world.create::<k8s_openapi::api::core::v1::ResourceQuota>("default", "one", quota);
+    world.quota("one", json!({"pods": "1"}));
     let mut manifest = manifest(5);
     manifest["spec"]["podManagementPolicy"] = json!("Parallel");
     manifest["metadata"]["annotations"] = json!({"kubernetes.io/change-cause": "first"});
@@ -266,9 +256,7 @@ fn in_parallel_what_is_forbidden_is_asked_for_once() {
 #[test]
 fn without_room_for_its_history_nothing_is_made() {
     let mut world = World::with_nodes(32, 1);
-    let hard = json!({"count/controllerrevisions.apps": "0"});
-    let quota = json!({"metadata": {}, "spec": {"hard": hard}});
-    world.create::<k8s_openapi::api::core::v1::ResourceQuota>("default", "none", quota);
+    world.quota("none", json!({"count/controllerrevisions.apps": "0"}));
     world.create::<StatefulSet>("default", "db", manifest(1));
     world.run();
     assert!(names(&world).is_empty());
@@ -292,7 +280,7 @@ proptest! {
             match event {
                 0 => world.edit(&key, |value| value["spec"]["replicas"] = json!(5)),
                 1 => world.edit(&key, |value| value["spec"]["replicas"] = json!(2)),
-                2 => set_image(&mut world, &key, "db:2"),
+                2 => world.set_image(&key, "db:2"),
                 3 => world.kill_node("desk-0"),
                 4 => world.revive_node("desk-0"),
                 _ => if let Some((key, _)) = world.pods().pop() { world.delete(&key) },

@@ -3,7 +3,6 @@ mod single;
 use super::*;
 use crate::controller::garbage::finished::{FINISHED_POD_LIMIT, KEPT_FOR};
 use crate::controller::harness::{Act, World};
-use crate::state::Write;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -138,8 +137,7 @@ fn what_a_job_interrupts_is_not_done_however_it_ends() {
         assert_eq!(ending.len(), 2);
         for (pod, typed) in ending {
             assert!(pods::is_terminating(&typed));
-            let (uid, status) = (typed.metadata.uid.unwrap(), json!({"phase": "Succeeded"}));
-            world.txn(Write::Status { key: pod, uid, status, seen: None }.into());
+            world.set_status(&pod, json!({"phase": "Succeeded"}));
         }
         run(&mut world, |_| Act::Serve);
         assert!(world.pods().is_empty(), "nobody holds them");
@@ -245,10 +243,10 @@ fn a_success_policy_that_names_nothing_is_met_by_nothing() {
 /// Reports that every pod that was asked to end has ended as if all were well.
 fn end_in_order(world: &mut World) -> usize {
     let ending: Vec<_> = world.pods().into_iter().filter(|(_, pod)| pods::is_terminating(pod)).collect();
-    for (pod, typed) in &ending {
-        let (uid, mut status) = (typed.metadata.uid.clone().unwrap(), world.value(pod)["status"].clone());
+    for (pod, _) in &ending {
+        let mut status = world.value(pod)["status"].clone();
         status["phase"] = json!("Succeeded");
-        world.txn(Write::Status { key: pod.clone(), uid, status, seen: None }.into());
+        world.set_status(pod, status);
     }
     ending.len()
 }
@@ -310,12 +308,12 @@ fn a_pod_that_its_desktop_ended_costs_no_attempt_and_is_made_again_at_once() {
     spec["backoffLimit"] = json!(0);
     let key = world.create::<Job>("default", "skim", manifest(spec));
     run(&mut world, |_| Act::Serve);
-    for (pod, typed) in world.pods() {
+    for (pod, _) in world.pods() {
         let ended = json!({"name": "main", "image": "i", "imageID": "", "ready": false, "restartCount": 0,
             "state": {"terminated": {"exitCode": 0, "finishedAt": world.now}}});
         let status = json!({"phase": "Failed", "containerStatuses": [ended],
             "conditions": [{"type": pods::DISRUPTION_TARGET, "status": "True"}]});
-        world.txn(Write::Status { key: pod, uid: typed.metadata.uid.unwrap(), status, seen: None }.into());
+        world.set_status(&pod, status);
     }
     run(&mut world, |_| Act::Serve);
     let status = &world.value(&key)["status"];
@@ -382,8 +380,7 @@ fn a_namesake_does_not_keep_the_pods_of_a_job_that_is_gone() {
 #[test]
 fn a_job_that_may_not_have_its_pods_waits() {
     let mut world = World::with_nodes(21, 1);
-    let quota = json!({"metadata": {}, "spec": {"hard": {"pods": "0"}}});
-    world.create::<k8s_openapi::api::core::v1::ResourceQuota>("default", "none", quota);
+    world.quota("none", json!({"pods": "0"}));
     let key =
         world.create::<Job>("default", "sum", manifest(json!({"completions": 900, "parallelism": 900})));
     run(&mut world, |_| Act::Succeed);
