@@ -1,3 +1,4 @@
+use super::super::log::{Identity, Log};
 use super::*;
 use openraft::storage::RaftLogStorage;
 use std::fs;
@@ -81,15 +82,13 @@ async fn a_long_log_becomes_a_snapshot_and_a_laggard_gets_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_purged_before_the_snapshot_that_covers_it_is_on_the_disk() {
     let bench = Bench::new();
-    let identity =
-        super::super::log::Identity { group: group_id(), epoch: 1, me: "a".into(), founder: false };
+    let identity = Identity { group: group_id(), epoch: 1, me: "a".into(), founder: false };
     fs::create_dir_all(bench.dir("a")).unwrap();
     let (storage, path) = (bench.config("a").storage, bench.dir("a").join("raft.log"));
-    let mut log = super::super::log::Log::create(&storage, &path, &identity).unwrap();
+    let mut log = Log::create(&storage, &path, &identity).unwrap();
     let (covers, covered) = tokio::sync::watch::channel(None);
     log.purge_behind(covered, 0);
-    let purged =
-        async |log: &super::super::log::Log| log.clone().get_log_state().await.unwrap().last_purged_log_id;
+    let purged = async |log: &Log| log.clone().get_log_state().await.unwrap().last_purged_log_id;
     let upto = |index| openraft::LogId::new(openraft::CommittedLeaderId::new(1, 0), index);
     {
         let mut purge = Box::pin(log.purge(upto(5)));
@@ -144,14 +143,9 @@ async fn a_group_founded_anew_keeps_the_view_and_goes_on_above_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_founding_is_finished_by_resuming() {
     let mut bench = Bench::new();
-    let identity = super::super::log::Identity { group: group_id(), epoch: 1, me: "a".into(), founder: true };
+    let identity = Identity { group: group_id(), epoch: 1, me: "a".into(), founder: true };
     fs::create_dir_all(bench.dir("a")).unwrap();
-    let log = super::super::log::Log::create(
-        &bench.config("a").storage,
-        &bench.dir("a").join("raft.log"),
-        &identity,
-    )
-    .unwrap();
+    let log = Log::create(&bench.config("a").storage, &bench.dir("a").join("raft.log"), &identity).unwrap();
     log.close().await;
     use std::os::unix::fs::PermissionsExt;
     let mode = fs::metadata(bench.dir("a").join("raft.log")).unwrap().permissions().mode();
@@ -353,14 +347,14 @@ async fn what_a_log_is_found_to_hold_is_flushed_before_it_counts() {
     let bench = Bench::new();
     let disk = Arc::new(Failing::default());
     let storage: Arc<dyn Storage> = disk.clone();
-    let identity = super::super::log::Identity { group: group_id(), epoch: 1, me: "a".into(), founder: true };
+    let identity = Identity { group: group_id(), epoch: 1, me: "a".into(), founder: true };
     fs::create_dir_all(bench.dir("a")).unwrap();
     let path = bench.dir("a").join("raft.log");
-    super::super::log::Log::create(&storage, &path, &identity).unwrap().close().await;
+    Log::create(&storage, &path, &identity).unwrap().close().await;
     let flushed = || disk.flushed.swap(0, Ordering::Relaxed);
     let (whole, file) = (flushed(), fs::metadata(&path).unwrap().len());
     assert_eq!(whole, 2 * file - 32, "the one frame is written, and settled like any other");
-    super::super::log::Log::open(&storage, &path).unwrap().0.close().await;
+    Log::open(&storage, &path).unwrap().0.close().await;
     assert_eq!(flushed(), file - 32, "the last frame, which is all behind the file's header");
 }
 
@@ -370,9 +364,7 @@ async fn a_leader_whose_disk_fails_says_so_and_another_one_leads() {
     let mut bench = Bench::new();
     let disk = Arc::new(Failing::default());
     let config = GroupConfig { storage: disk.clone(), ..bench.config("a") };
-    let failing = Group::found(config, bench.hub.port("a"), bench.view("a"), group_id(), 1).await.unwrap();
-    bench.hub.put("a", &failing);
-    until(&failing, |status| status.quorum).await;
+    let failing = bench.found_with(config).await;
     let others = [bench.join("b", "a").await, bench.join("c", "a").await];
     failing.set_voters(set(&["a", "b", "c"])).await.unwrap();
     let kept = write(&failing, "kept").await;
@@ -394,10 +386,7 @@ async fn nothing_is_acknowledged_that_two_of_two_disks_do_not_hold() {
         storage: disk.clone(),
         ..bench.config(peer)
     };
-    let (port, view) = (bench.hub.port("a"), bench.view("a"));
-    let leader = Group::found(config(&bench, "a", &disks[0]), port, view, group_id(), 1).await.unwrap();
-    bench.hub.put("a", &leader);
-    until(&leader, |status| status.quorum).await;
+    let leader = bench.found_with(config(&bench, "a", &disks[0])).await;
     let (port, view) = (bench.hub.port("b"), bench.view("b"));
     let joined = Group::join(config(&bench, "b", &disks[1]), port, view, group_id(), 1, set(&["a"])).await;
     let voter = joined.unwrap();

@@ -173,10 +173,18 @@ impl Bench {
 
     /// A founder that leads.
     pub(super) async fn found(&mut self, peer: &str) -> Group {
-        let (config, port, view) = (self.config(peer), self.hub.port(peer), self.view(peer));
-        let group = Group::found(config, port, view, group_id(), 1).await.unwrap();
-        self.hub.put(peer, &group);
+        let group = self.found_with(self.config(peer)).await;
         until(&group, |status| status.role == Role::Leader && status.quorum).await;
+        group
+    }
+
+    /// A founder with a configuration of its own, once it has a quorum.
+    pub(super) async fn found_with(&mut self, config: GroupConfig) -> Group {
+        let peer = config.me.clone();
+        let (port, view) = (self.hub.port(&peer), self.view(&peer));
+        let group = Group::found(config, port, view, group_id(), 1).await.unwrap();
+        self.hub.put(&peer, &group);
+        until(&group, |status| status.quorum).await;
         group
     }
 

@@ -118,12 +118,9 @@ async fn a_voter_that_was_away_does_not_depose_the_leader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn newcomers_that_are_not_there_leave_the_voters_as_they_were() {
     let mut bench = Bench::new();
-    let (port, view) = (bench.hub.port("a"), bench.view("a"));
     let mut config = bench.config("a");
     config.timings.change_deadline = Duration::from_secs(2);
-    let group = Group::found(config, port, view, group_id(), 1).await.unwrap();
-    bench.hub.put("a", &group);
-    until(&group, |status| status.quorum).await;
+    let group = bench.found_with(config).await;
     let failed = group.set_voters(set(&["a", "ghost", "spectre"])).await.unwrap_err();
     assert!(matches!(&failed, GroupError::NotCaughtUp(who) if who.contains("ghost")), "{failed}");
     let status = until(&group, |status| status.quorum).await;

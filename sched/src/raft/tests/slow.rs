@@ -67,9 +67,7 @@ async fn a_newcomer_whose_snapshot_takes_longer_than_the_deadline_becomes_a_vote
     let mut bench = Bench::new();
     let mut config = bench.config("a");
     config.timings.change_deadline = DEADLINE;
-    let leader = Group::found(config, bench.hub.port("a"), bench.view("a"), group_id(), 1).await.unwrap();
-    bench.hub.put("a", &leader);
-    until(&leader, |status| status.quorum).await;
+    let leader = bench.found_with(config).await;
     for n in 0..12 {
         leader.propose(large(&format!("x{n}"), 512)).await.unwrap().unwrap();
     }
@@ -167,9 +165,7 @@ async fn what_is_ordered_late_is_acknowledged_only_by_a_leader_that_may_still_ac
         move |_: &Lineage, _| !closes.load(Ordering::SeqCst) || !begun.swap(true, Ordering::SeqCst)
     });
     let config = GroupConfig { gate, ..bench.config("a") };
-    let leader = Group::found(config, bench.hub.port("a"), bench.view("a"), group_id(), 1).await.unwrap();
-    bench.hub.put("a", &leader);
-    until(&leader, |status| status.quorum).await;
+    let leader = bench.found_with(config).await;
     let voter = bench.join("b", "a").await;
     leader.set_voters(set(&["a", "b"])).await.unwrap();
     bench.hub.slow_down(4 * KILOBYTE);
@@ -194,9 +190,7 @@ async fn a_snapshot_above_the_limit_of_earlier_releases_is_sent_and_read_again()
     let mut config = bench.config("a");
     // So few objects get one minute in all, which is too little for an unoptimised build on a busy machine.
     config.timings.change_deadline = 5 * PATIENCE;
-    let leader = Group::found(config, bench.hub.port("a"), bench.view("a"), group_id(), 1).await.unwrap();
-    bench.hub.put("a", &leader);
-    until(&leader, |status| status.quorum).await;
+    let leader = bench.found_with(config).await;
     let newcomer = bench.join("b", "a").await;
     leader.set_voters(set(&["a", "b"])).await.unwrap();
     let last = format!("x{}", MEBIBYTES - 1);
