@@ -35,18 +35,18 @@ const SANDBOX: &str = "POD";
 
 /// The fencing token of a pod's binding: the group's epoch, then the leader's term, written `epoch.term`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Attempt {
+pub struct FencingToken {
     pub(crate) epoch: u64,
     pub(crate) term: u64,
 }
 
-impl fmt::Display for Attempt {
+impl fmt::Display for FencingToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.epoch, self.term)
     }
 }
 
-impl FromStr for Attempt {
+impl FromStr for FencingToken {
     type Err = std::num::ParseIntError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -56,7 +56,7 @@ impl FromStr for Attempt {
 }
 
 /// The token in a pod's annotation. A pod without one (assigned to this node directly) counts as the oldest.
-pub fn attempt_of(pod: &Pod) -> Attempt {
+pub fn fencing_token_of(pod: &Pod) -> FencingToken {
     let annotation = pod.metadata.annotations.as_ref().and_then(|annotations| annotations.get(ATTEMPT));
     annotation.and_then(|text| text.parse().ok()).unwrap_or_default()
 }
@@ -115,7 +115,7 @@ pub struct Observed {
     /// 0 for the first of its role in the pod, then 1 more each.
     pub restart_count: u32,
     /// The fencing token of the binding that it was created for.
-    pub attempt: Attempt,
+    pub fencing_token: FencingToken,
     /// Of the container's spec; empty for a sandbox.
     pub(crate) spec_hash: String,
     pub(crate) image_id: String,
@@ -168,7 +168,7 @@ impl Owner {
             pod,
             role,
             restart_count: label(RESTART_COUNT).and_then(|count| count.parse().ok()).unwrap_or_default(),
-            attempt: label(ATTEMPT).and_then(|attempt| attempt.parse().ok()).unwrap_or_default(),
+            fencing_token: label(ATTEMPT).and_then(|text| text.parse().ok()).unwrap_or_default(),
             spec_hash: label(SPEC_HASH).unwrap_or_default(),
             volumes: volumes.split(',').filter(|name| name.starts_with(&own)).map(str::to_owned).collect(),
             logs_as_message: label(MESSAGE_POLICY).is_some_and(|policy| policy == "FallbackToLogsOnError"),
@@ -190,7 +190,7 @@ impl Owner {
             (POD_NAME.to_owned(), id.name),
             (CONTAINER.to_owned(), role.as_str().to_owned()),
             (RESTART_COUNT.to_owned(), restart_count.to_string()),
-            (ATTEMPT.to_owned(), attempt_of(pod).to_string()),
+            (ATTEMPT.to_owned(), fencing_token_of(pod).to_string()),
         ]);
         if is_single(pod) {
             labels.insert(SINGLE.to_owned(), "true".to_owned());
@@ -250,7 +250,7 @@ mod tests {
         let observed = owner().recognise(found(owner().labels_for(&pod(), &role, 4))).unwrap();
         assert_eq!(observed.pod, PodId::of(&pod()));
         assert_eq!((observed.role, observed.restart_count), (role, 4));
-        assert_eq!(observed.attempt, Attempt { epoch: 3, term: 17 });
+        assert_eq!(observed.fencing_token, FencingToken { epoch: 3, term: 17 });
     }
 
     #[test]
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn newer_terms_and_epochs_are_newer() {
-        let parse = |text: &str| text.parse::<Attempt>().unwrap();
+        let parse = |text: &str| text.parse::<FencingToken>().unwrap();
         assert!(parse("1.9") < parse("1.10"));
         assert!(parse("1.10") < parse("2.1"));
     }

@@ -178,7 +178,7 @@ pub fn adoption(
             }
             if let Some(fields) = value.as_object_mut() {
                 if let Some(current) = current {
-                    keep_ordered(store, key, current.value(), fields);
+                    keep_committed(store, key, current.value(), fields);
                 }
                 let generation = next_generation(current.map(|current| current.value()), fields.get("spec"));
                 if let Some(metadata) = fields.get_mut("metadata").and_then(Value::as_object_mut) {
@@ -216,7 +216,7 @@ pub fn adopts(write: &Write) -> bool {
 }
 
 /// Keeps the fields that belong to the committed state and not to the desired state.
-fn keep_ordered(store: &Store, key: &Key, current: &Value, desired: &mut serde_json::Map<String, Value>) {
+fn keep_committed(store: &Store, key: &Key, current: &Value, desired: &mut serde_json::Map<String, Value>) {
     let is_service = key.resource == SERVICES;
     let is_addressed = is_service && desired.get("spec").is_some_and(needs_cluster_ip);
     let mut keep = |parent: &str, names: &[&str]| {

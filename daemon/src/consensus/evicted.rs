@@ -265,12 +265,12 @@ mod tests {
 
     #[test]
     fn a_single_peer_cannot_stop_a_desktop_whose_cluster_acts() {
-        let (alone, acting) =
+        let (alone, quorate) =
             (ConsensusStatus::default(), ConsensusStatus { quorum: true, ..ConsensusStatus::default() });
         let peer = Some(PeerId::random());
-        assert!(is_evicted(true, None, &acting), "its own group has decided it");
+        assert!(is_evicted(true, None, &quorate), "its own group has decided it");
         assert!(is_evicted(false, peer, &alone));
-        assert!(!is_evicted(false, peer, &acting));
+        assert!(!is_evicted(false, peer, &quorate));
         assert!(!is_evicted(false, None, &alone));
     }
 }

@@ -20,7 +20,7 @@ pub(crate) struct Eviction {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotNow {
     #[error("{0}")]
-    DoesNotAct(String),
+    NoQuorum(String),
     #[error("{0}")]
     NeedsIt(String),
 }
@@ -37,7 +37,7 @@ impl Eviction {
         (name, peer): (&str, &str),
         now: &Time,
     ) -> Result<Self, NotNow> {
-        acts(consensus)?;
+        has_quorum(consensus)?;
         let (roster, expect) = match Roster::of(store) {
             Some((roster, revision)) => (roster, Expect::Revision(revision)),
             None => (Roster::default(), Expect::Absent),
@@ -66,11 +66,11 @@ pub(crate) async fn tell(view: &View, propose: &dyn Propose, events: &[Note], no
 ///
 /// # Errors
 /// If the cluster has no quorum.
-pub(crate) fn acts(consensus: &ConsensusStatus) -> Result<(), NotNow> {
+pub(crate) fn has_quorum(consensus: &ConsensusStatus) -> Result<(), NotNow> {
     if consensus.quorum && consensus.current {
         return Ok(());
     }
-    Err(NotNow::DoesNotAct(format!(
+    Err(NotNow::NoQuorum(format!(
         "cannot evict a node without quorum ({}): bring back enough nodes, then try again",
         if consensus.why.is_empty() { "there is no leader" } else { &consensus.why }
     )))

@@ -50,7 +50,8 @@ struct Answers(Vec<Answer>);
 /// The leader's answer to one transaction.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Answer {
-    Ordered(Result<Applied, Refused>),
+    #[serde(rename = "Ordered")]
+    Committed(Result<Applied, Refused>),
     /// Not committed.
     NotLeader,
     Unavailable(Unavailable),
@@ -122,11 +123,11 @@ impl Propose for ToLeader {
                     }
                 };
                 match answer {
-                    Answer::Ordered(Ok(applied)) => {
+                    Answer::Committed(Ok(applied)) => {
                         self.catch_up(applied.revision, begun).await;
                         return Ok(Ok(applied));
                     }
-                    Answer::Ordered(Err(refused)) => {
+                    Answer::Committed(Err(refused)) => {
                         // The leader is ahead of this replica: the caller retries on a fresher one.
                         if let Refused::Conflict { current, .. } = &refused {
                             self.catch_up(*current, begun).await;
@@ -191,9 +192,9 @@ async fn order(group: &Group, txn: Txn) -> Answer {
         return Answer::NotLeader;
     }
     match group.propose(txn).await {
-        Ok(outcome) => Answer::Ordered(outcome),
+        Ok(outcome) => Answer::Committed(outcome),
         // A leader without quorum counts as none: it may gain quorum soon, or be replaced.
-        Err(ProposeError::NotLeader(_) | ProposeError::NotActing) => Answer::NotLeader,
+        Err(ProposeError::NotLeader(_) | ProposeError::NotQuorate) => Answer::NotLeader,
         Err(error) => Answer::Unavailable(error.into()),
     }
 }
@@ -219,7 +220,7 @@ async fn answer_one(from: &str, txn: &[u8], group: Option<&Group>, view: &View) 
     let Some(group) = group else { return Answer::NotLeader };
     if let Some(key) = view.read(|store| foreign_report(store, &txn, from)) {
         tracing::warn!(peer = %from, %key, "refused a status report about a pod of another node");
-        return Answer::Ordered(Err(Refused::NotFound(key)));
+        return Answer::Committed(Err(Refused::NotFound(key)));
     }
     order(group, txn).await
 }

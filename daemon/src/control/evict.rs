@@ -37,7 +37,7 @@ impl Refusal {
 impl From<NotNow> for Refusal {
     fn from(why: NotNow) -> Self {
         let code = match why {
-            NotNow::DoesNotAct(_) => StatusCode::SERVICE_UNAVAILABLE,
+            NotNow::NoQuorum(_) => StatusCode::SERVICE_UNAVAILABLE,
             NotNow::NeedsIt(_) => StatusCode::CONFLICT,
         };
         Self::new(code, why.to_string())
@@ -88,7 +88,7 @@ fn plan(
     members: &[Member],
     node: &str,
 ) -> Result<(String, String, Eviction), Refusal> {
-    eviction::acts(consensus)?;
+    eviction::has_quorum(consensus)?;
     let (name, peer) = find(store, members, node)?;
     let eviction = Eviction::of(store, consensus, members, (&name, &peer), &gaggle_base::now())?;
     Ok((name, peer, eviction))
@@ -144,7 +144,7 @@ mod tests {
         }
     }
 
-    fn acting(voters: &[&Member]) -> ConsensusStatus {
+    fn quorate(voters: &[&Member]) -> ConsensusStatus {
         let voters = voters.iter().map(|member| member.peer).collect();
         ConsensusStatus { quorum: true, current: true, voters, ..ConsensusStatus::default() }
     }
@@ -181,7 +181,7 @@ mod tests {
         let members = [member("ada", true), member("bob", false), member("cyd", true)];
         let [ada, bob, cyd] = &members;
         let mut store = store(&[ada, bob, cyd]);
-        let (.., eviction) = plan(&store, &acting(&[ada, bob, cyd]), &members, "bob").unwrap();
+        let (.., eviction) = plan(&store, &quorate(&[ada, bob, cyd]), &members, "bob").unwrap();
         store.apply(&eviction.txn).unwrap();
         let (roster, _) = Roster::of(&store).unwrap();
         assert_eq!(roster.evicted.get(&bob.peer.to_string()).map(String::as_str), Some("bob"));
@@ -192,7 +192,7 @@ mod tests {
             (names("nodes"), names("pods")),
             (vec!["ada".into(), "cyd".into()], vec!["ada".into(), "cyd".into()])
         );
-        let again = plan(&store, &acting(&[ada, cyd]), &members[..1], "bob").unwrap_err();
+        let again = plan(&store, &quorate(&[ada, cyd]), &members[..1], "bob").unwrap_err();
         assert_eq!((again.code, again.why.contains("no node \"bob\"")), (StatusCode::NOT_FOUND, true));
     }
 
@@ -200,7 +200,7 @@ mod tests {
     fn a_cluster_that_does_not_act_evicts_nobody_and_says_so() {
         let members = [member("ada", true), member("bob", false)];
         let status =
-            ConsensusStatus { quorum: false, why: "waiting for enough of the voters".into(), ..acting(&[]) };
+            ConsensusStatus { quorum: false, why: "waiting for enough of the voters".into(), ..quorate(&[]) };
         let refusal = plan(&store(&[&members[0], &members[1]]), &status, &members, "bob").unwrap_err();
         assert_eq!(refusal.code, StatusCode::SERVICE_UNAVAILABLE);
         assert!(refusal.why.contains("waiting for enough of the voters"), "{}", refusal.why);
@@ -216,7 +216,7 @@ mod tests {
             let value = Roster { members, ..Roster::default() }.object();
             let write = Write::Put { key: Roster::key(), value, expect: Expect::Any, intent: None };
             store.apply(&write.into()).unwrap();
-            let refusal = plan(&store, &acting(&[ada]), &members_of(peers), "bob").err();
+            let refusal = plan(&store, &quorate(&[ada]), &members_of(peers), "bob").err();
             refusal.map(|refusal| (refusal.code, refusal.why))
         };
         fn members_of(peers: &[&Member]) -> Vec<Member> {
@@ -234,7 +234,7 @@ mod tests {
         let members = [member("ada", true), member("bob", true), member("cyd", false)];
         let [ada, bob, cyd] = &members;
         let store = store(&[ada, bob, cyd]);
-        let evict = |voters: &[&Member], node| plan(&store, &acting(voters), &members, node).map(|_| ());
+        let evict = |voters: &[&Member], node| plan(&store, &quorate(voters), &members, node).map(|_| ());
         assert_eq!(evict(&[ada, bob, cyd], "cyd"), Ok(()), "the dead one is not needed");
         let needed = evict(&[ada, bob, cyd], "bob").unwrap_err();
         assert!(needed.why.contains("only 1 of 3 voters"), "{}", needed.why);

@@ -333,7 +333,7 @@ mod tests {
         assert_eq!(flood.output.recv().await, Some(Output::Ended(Ended::Exited(0))));
 
         let mut lost = process(&peer, &pod, &options(&["cat"])).await.unwrap();
-        hub.cut(asking.local(), serving.local());
+        hub.partition(asking.local(), serving.local());
         let Some(Output::Ended(Ended::Lost(why))) = lost.output.recv().await else { panic!("not lost") };
         assert!(why.starts_with("the connection to the node d2 broke"), "{why}");
     }

@@ -108,7 +108,8 @@ pub struct GroupFacts {
     pub lost: bool,
     /// Whether more than half of its roster is here, as this node sees it, of whichever group they say that they are.
     #[serde(default)]
-    pub could_act: bool,
+    #[serde(rename = "could_act")]
+    pub could_be_quorate: bool,
 }
 
 /// A fact as a value; None when it is too long, which only its owner can put right.

@@ -124,12 +124,12 @@ async fn alive_and_connected_are_two_things_and_a_cut_heals() {
     let [a, b, c] = [PeerId::random(), PeerId::random(), PeerId::random()];
     let (one, _two, _three) = (join(&hub, a, 1).await, join(&hub, b, 1).await, join(&hub, c, 1).await);
     until(&one, "all alive", |members| alive(members).len() == 3).await;
-    hub.cut(a, b);
+    hub.partition(a, b);
     // The heartbeat still arrives by way of the third.
     let relayed =
         |members: &Members| find(members, b).is_some_and(|member| member.alive && !member.connected);
     until(&one, "alive though not connected", relayed).await;
-    hub.cut(a, c);
+    hub.partition(a, c);
     until(&one, "alone", |members| members.iter().filter(|member| member.alive).count() == 1).await;
     hub.heal(a, b);
     hub.heal(a, c);

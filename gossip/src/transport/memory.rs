@@ -101,7 +101,7 @@ impl MemoryHub {
     }
 
     /// Cuts the link between two nodes; their streams break.
-    pub fn cut(&self, a: PeerId, b: PeerId) {
+    pub fn partition(&self, a: PeerId, b: PeerId) {
         let mut network = self.lock();
         network.cuts.insert(link(a, b));
         network.break_link(a, b);

@@ -220,7 +220,7 @@ async fn the_twin_in_memory_joins_cuts_and_heals() {
     echo(&second);
     round_trip(&first, second.local(), b"geese").await;
     let mut stream = first.open(second.local(), ECHO).await.unwrap();
-    hub.cut(first.local(), second.local());
+    hub.partition(first.local(), second.local());
     sees(&first, &[]).await;
     assert!(timeout(PATIENCE, stream.read_u8()).await.unwrap().is_err(), "a cut breaks streams");
     assert!(first.open(second.local(), ECHO).await.is_err());

@@ -31,7 +31,7 @@ pub struct Claim {
     /// Whether the node sees quorum.
     pub quorum: bool,
     /// Whether the node sees a majority of the group's members, whichever group they claim.
-    pub could_act: bool,
+    pub could_be_quorate: bool,
 }
 
 /// Another node, as this one sees it.
@@ -61,7 +61,7 @@ pub struct Mine {
     /// Whether this node is one of its voters.
     pub votes: bool,
     /// The active leader as far as this node knows, possibly itself.
-    pub acting: Option<String>,
+    pub quorate: Option<String>,
     /// Whether this node has seen the group with quorum since startup. Otherwise it only remembers the group.
     pub heard: bool,
     /// Whether this node holds any of the group's committed state.
@@ -157,7 +157,7 @@ pub fn rival(situation: &Situation) -> Option<Lineage> {
     let best = living_groups(situation)
         .filter(|group| group.lineage.group != mine.lineage.group)
         .max_by_key(Group::rank)?;
-    (own(situation, mine).rank() < best.rank() || mine.acting.is_none()).then(|| best.lineage.clone())
+    (own(situation, mine).rank() < best.rank() || mine.quorate.is_none()).then(|| best.lineage.clone())
 }
 
 /// Whether a group's members are present, as one of them sees it.
@@ -221,8 +221,8 @@ fn living_groups<'a>(situation: &Situation<'a>) -> impl Iterator<Item = Group<'a
 /// This node's group, also by its active leader's count, if any: a recently received count may be smaller than the one that the
 /// other group's leader uses, and then each group would merge into the other.
 fn own<'a>(situation: &Situation, mine: &'a Mine) -> Group<'a> {
-    let acting = claims(situation).filter(|(_, claim)| claim.part == Part::Leader && claim.quorum);
-    let counts = acting.filter(|(_, claim)| claim.lineage == mine.lineage).map(|(_, claim)| claim.members);
+    let quorate = claims(situation).filter(|(_, claim)| claim.part == Part::Leader && claim.quorum);
+    let counts = quorate.filter(|(_, claim)| claim.lineage == mine.lineage).map(|(_, claim)| claim.members);
     Group { lineage: &mine.lineage, members: counts.max().unwrap_or(mine.members) }
 }
 
@@ -244,10 +244,10 @@ fn way_out(situation: &Situation, mine: &Mine) -> Option<Lineage> {
 /// A group's prospects, from all claims about it. Nodes that see the same claims rank groups alike.
 #[derive(Clone, Copy)]
 struct Hope<'a> {
-    acts: bool,
+    has_quorum: bool,
     /// One of its voters is here.
     is_led: bool,
-    could_act: bool,
+    could_be_quorate: bool,
     members: usize,
     /// The group's newest epoch.
     lineage: &'a Lineage,
@@ -255,23 +255,23 @@ struct Hope<'a> {
 
 impl<'a> Hope<'a> {
     fn of(claim: &'a Claim) -> Self {
-        let Claim { lineage, members, part, quorum, could_act } = claim;
+        let Claim { lineage, members, part, quorum, could_be_quorate } = claim;
         let is_led = *part != Part::Follower;
-        Self { acts: *quorum, is_led, could_act: *could_act, members: *members, lineage }
+        Self { has_quorum: *quorum, is_led, could_be_quorate: *could_be_quorate, members: *members, lineage }
     }
 
     fn with(self, other: Self) -> Self {
         Self {
-            acts: self.acts || other.acts,
+            has_quorum: self.has_quorum || other.has_quorum,
             is_led: self.is_led || other.is_led,
-            could_act: self.could_act || other.could_act,
+            could_be_quorate: self.could_be_quorate || other.could_be_quorate,
             members: self.members.max(other.members),
             lineage: if other.lineage.epoch > self.lineage.epoch { other.lineage } else { self.lineage },
         }
     }
 
     fn rank(&self) -> (bool, bool, usize, Reverse<&'a str>) {
-        (self.acts, self.is_led, self.members, Reverse(&self.lineage.group))
+        (self.has_quorum, self.is_led, self.members, Reverse(&self.lineage.group))
     }
 }
 
@@ -279,13 +279,13 @@ impl<'a> Hope<'a> {
 /// with the nodes present. Either the members are scattered over groups that may all lack quorum, or most of this group is absent
 /// and another may need this node. The node's own desired state is kept as offline writes.
 fn gathering(situation: &Situation, mine: &Mine) -> Option<Lineage> {
-    if mine.acting.is_some() || mine.apart_for_ms < situation.rules.rejoin_grace_ms {
+    if mine.quorate.is_some() || mine.apart_for_ms < situation.rules.rejoin_grace_ms {
         return None;
     }
     let own = Hope {
-        acts: false,
+        has_quorum: false,
         is_led: mine.votes,
-        could_act: mine.muster != Muster::Few,
+        could_be_quorate: mine.muster != Muster::Few,
         members: mine.members,
         lineage: &mine.lineage,
     };
@@ -295,13 +295,16 @@ fn gathering(situation: &Situation, mine: &Mine) -> Option<Lineage> {
         let hope = groups.get(group).map_or(said, |known| known.with(said));
         groups.insert(group, hope);
     }
-    let best = groups.into_values().filter(|hope| hope.acts || hope.could_act).max_by_key(Hope::rank)?;
+    let best = groups
+        .into_values()
+        .filter(|hope| hope.has_quorum || hope.could_be_quorate)
+        .max_by_key(Hope::rank)?;
     (best.lineage.group != mine.lineage.group).then(|| best.lineage.clone())
 }
 
 /// Whether another node is the active leader of this node's group and still claims that group.
 fn waits_for_its_leader(situation: &Situation, mine: &Mine) -> bool {
-    let Some(leader) = mine.acting.as_deref().filter(|leader| *leader != situation.me) else { return false };
+    let Some(leader) = mine.quorate.as_deref().filter(|leader| *leader != situation.me) else { return false };
     let left =
         |(seen, claim): (&Seen, &Claim)| seen.peer == leader && claim.lineage.group != mine.lineage.group;
     !claims(situation).any(left)
@@ -336,7 +339,7 @@ fn stay_or_merge(situation: &Situation, mine: &Mine) -> Decision {
     // A smaller group that this node has seen active has already lost, with or without quorum. One that is only remembered, or
     // was the larger, may return.
     let lost = outranked && mine.heard;
-    let given_up = mine.acting.is_none() && mine.without_quorum_ms >= rules.rejoin_grace_ms;
+    let given_up = mine.quorate.is_none() && mine.without_quorum_ms >= rules.rejoin_grace_ms;
     if held && (lost || given_up) {
         let why = if lost { "it is the larger group" } else { "this node's own group did not come back" };
         return Decision::Merge { to, why: why.into() };

@@ -47,7 +47,7 @@ struct Lease {
 #[expect(missing_docs, reason = "the variants' comments explain their fields")]
 pub enum Standing {
     /// It holds a majority of leases until then, even if none is renewed.
-    Acts { until_ms: u64 },
+    Quorate { until_ms: u64 },
     /// It holds too few leases. The count is of the members whose lease is valid.
     Waits(Count),
 }
@@ -106,7 +106,7 @@ impl Leases {
             ends.get(set.len() / 2).copied()
         });
         // An empty member list needs no leases, and the answer is valid for one lease period.
-        Standing::Acts { until_ms: ends.min().unwrap_or(now_ms + LEASE_MS) }
+        Standing::Quorate { until_ms: ends.min().unwrap_or(now_ms + LEASE_MS) }
     }
 }
 
@@ -330,11 +330,11 @@ mod tests {
         leases.granted("a", 1_000, Revision::default());
         assert_eq!(leases.standing(&roster, 1_000), Standing::Waits(Count { there: 1, of: 3 }));
         leases.granted("b", 400, Revision::default());
-        assert_eq!(leases.standing(&roster, 1_000), Standing::Acts { until_ms: 2_400 });
-        assert_eq!(leases.standing(&roster, 2_399), Standing::Acts { until_ms: 2_400 });
+        assert_eq!(leases.standing(&roster, 1_000), Standing::Quorate { until_ms: 2_400 });
+        assert_eq!(leases.standing(&roster, 2_399), Standing::Quorate { until_ms: 2_400 });
         assert_eq!(leases.standing(&roster, 2_400), Standing::Waits(Count { there: 1, of: 3 }));
         leases.granted("c", 2_000, Revision::default());
-        assert_eq!(leases.standing(&roster, 2_400), Standing::Acts { until_ms: 3_000 });
+        assert_eq!(leases.standing(&roster, 2_400), Standing::Quorate { until_ms: 3_000 });
         leases.refused("c");
         assert_eq!(leases.standing(&roster, 2_400), Standing::Waits(Count { there: 1, of: 3 }));
     }
@@ -411,7 +411,7 @@ mod tests {
         for (peer, asked_ms) in [("a", 500), ("b", 400), ("c", 300), ("d", 100), ("e", 0)] {
             leases.granted(peer, asked_ms, Revision::default());
         }
-        assert_eq!(leases.standing(&joint, 600), Standing::Acts { until_ms: 2_100 });
+        assert_eq!(leases.standing(&joint, 600), Standing::Quorate { until_ms: 2_100 });
     }
 
     #[test]

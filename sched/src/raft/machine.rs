@@ -138,7 +138,7 @@ fn hand_over(staging: Store, store: &mut Store, lineage: Lineage) -> Option<Stor
     if !ours || store.revision() < staging.revision() {
         store.replace(staging, lineage);
     } else {
-        store.learn_ordered(staging);
+        store.learn_committed(staging);
     }
     store.own();
     None

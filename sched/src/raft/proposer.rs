@@ -25,7 +25,7 @@ pub(super) const TXN_BYTES: usize = 8 << 20;
 
 /// A batch that was begun while the leader might act, and takes no longer than this, was ordered before anybody else might:
 /// the half second that the gate leaves, and the second by which others wait longer.
-const ORDERED_WITHIN: Duration = Duration::from_millis(1500);
+const COMMITTED_WITHIN: Duration = Duration::from_millis(1500);
 
 /// Why a transaction was not answered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -38,7 +38,7 @@ pub enum ProposeError {
     NoQuorum,
     /// Nothing was written.
     #[error("this leader does not hold leases from a majority of the nodes")]
-    NotActing,
+    NotQuorate,
     /// It may or may not be committed later.
     #[error("the outcome is not known: {0}")]
     Unknown(&'static str),
@@ -104,7 +104,7 @@ pub(super) async fn run(
             let status = status.borrow_and_update();
             (cannot_write(&status), status.term)
         };
-        let refusal = refusal.or_else(|| (!gate.is_open(&lineage, term)).then_some(ProposeError::NotActing));
+        let refusal = refusal.or_else(|| (!gate.is_open(&lineage, term)).then_some(ProposeError::NotQuorate));
         if let Some(refusal) = refusal {
             answer_all(batch, &refusal);
             continue;
@@ -119,7 +119,7 @@ pub(super) async fn run(
             () = tokio::time::sleep(timings.propose_deadline) => Err(ProposeError::Unknown("it took too long")),
             () = stop.cancelled() => Err(ProposeError::Unknown("this node is stopping")),
         };
-        let late = began.elapsed() > ORDERED_WITHIN && !gate.is_open(&lineage, term);
+        let late = began.elapsed() > COMMITTED_WITHIN && !gate.is_open(&lineage, term);
         match result {
             // Another group may have been founded meanwhile, without these: whoever asked must not be told that they count.
             Ok(_) if late => {

@@ -86,7 +86,8 @@ pub(super) struct BorrowedState<'a> {
     #[serde(serialize_with = "list_objects")]
     objects: &'a ByKey<Arc<Object>>,
     adopted: Vec<(Place<'a>, &'a Heads)>,
-    ordered: &'a [(TxnId, Revision)],
+    #[serde(rename = "ordered")]
+    recent_txns: &'a [(TxnId, Revision)],
     term: u64,
     gaps: &'a Gaps,
 }
@@ -105,7 +106,7 @@ impl<'a> From<&'a Frozen> for BorrowedState<'a> {
             revision: state.revision,
             objects: &state.objects,
             adopted: state.adopted.iter().map(|(place, heads)| (place, &**heads)).collect(),
-            ordered: &state.ordered,
+            recent_txns: &state.recent_txns,
             term: state.term,
             gaps: &state.gaps,
         }

@@ -74,7 +74,7 @@ pub async fn run(
             term = lead.term,
             "leading with quorum; starting the controllers"
         );
-        let mut turn = Acting::new(&view, &propose, &inputs, &lead);
+        let mut turn = Leading::new(&view, &propose, &inputs, &lead);
         turn.turn.add_controllers(more());
         let mut ends = inputs.lead.clone();
         tokio::select! {
@@ -87,7 +87,7 @@ pub async fn run(
 }
 
 /// One term of acting, as it waits and proposes.
-struct Acting<'a> {
+struct Leading<'a> {
     view: &'a View,
     propose: &'a Arc<dyn Propose>,
     inputs: Inputs,
@@ -95,7 +95,7 @@ struct Acting<'a> {
     began: Instant,
 }
 
-impl<'a> Acting<'a> {
+impl<'a> Leading<'a> {
     fn new(view: &'a View, propose: &'a Arc<dyn Propose>, inputs: &Inputs, lead: &Lead) -> Self {
         let turn = view.read(|store| Turn::new(store, lead, &inputs.settings));
         Self { view, propose, inputs: inputs.clone(), turn, began: Instant::now() }

@@ -70,7 +70,7 @@ mod tests {
     /// A group that answers nobody whose name begins with `apart` before three such wait.
     struct Group {
         together: Barrier,
-        ordered: Mutex<Vec<String>>,
+        committed: Mutex<Vec<String>>,
     }
 
     #[async_trait::async_trait]
@@ -83,7 +83,7 @@ mod tests {
             if key.name.ends_with("late") {
                 return Ok(Err(Refused::NotFound(key)));
             }
-            self.ordered.lock().unwrap().push(key.name);
+            self.committed.lock().unwrap().push(key.name);
             Ok(Ok(Applied { revision: Revision::default() }))
         }
     }
@@ -97,7 +97,7 @@ mod tests {
     }
 
     async fn carried_out(txns: &[&str]) -> (Vec<String>, Vec<String>, Result<(), String>) {
-        let group = Arc::new(Group { together: Barrier::new(3), ordered: Mutex::default() });
+        let group = Arc::new(Group { together: Barrier::new(3), committed: Mutex::default() });
         let order = Arc::new(Order::new(group.clone(), 3));
         let note = |name: &str| Note::normal(&key(name), "test", "Deleted", name);
         let proposal = Proposal {
@@ -110,23 +110,23 @@ mod tests {
             tokio::time::timeout(Duration::from_secs(20), order.carry_out(proposal)).await.unwrap();
         let mut told: Vec<String> = told.into_iter().map(|note| note.message).collect();
         told.sort();
-        let ordered = group.ordered.lock().unwrap().clone();
-        (ordered, told, outcome)
+        let committed = group.committed.lock().unwrap().clone();
+        (committed, told, outcome)
     }
 
     #[tokio::test]
     async fn what_rests_on_nothing_goes_at_once_after_the_rest_and_holds_up_no_other() {
-        let (mut ordered, told, outcome) = carried_out(&["first", "second"]).await;
-        ordered[2..].sort();
-        assert_eq!(ordered, ["first", "second", "apart-1", "apart-2"]);
+        let (mut committed, told, outcome) = carried_out(&["first", "second"]).await;
+        committed[2..].sort();
+        assert_eq!(committed, ["first", "second", "apart-1", "apart-2"]);
         assert_eq!(told, ["all", "apart-1", "apart-2"], "what has happened is told, and nothing else");
         assert!(outcome.is_err(), "the plan is made again for the one that was refused");
     }
 
     #[tokio::test]
     async fn nothing_follows_what_was_refused() {
-        let (ordered, told, outcome) = carried_out(&["first", "too-late", "third"]).await;
-        assert_eq!((ordered, told), (vec!["first".to_owned()], Vec::new()));
+        let (committed, told, outcome) = carried_out(&["first", "too-late", "third"]).await;
+        assert_eq!((committed, told), (vec!["first".to_owned()], Vec::new()));
         assert!(outcome.is_err());
     }
 }

@@ -10,7 +10,7 @@ mod gaps;
 mod history;
 mod key;
 mod object;
-mod ordered;
+mod recent_txns;
 mod records;
 mod store;
 mod tracked;

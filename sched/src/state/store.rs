@@ -8,7 +8,7 @@ mod secrets;
 pub(crate) use load::Loaded;
 
 use super::history::History;
-use super::ordered::Ordered;
+use super::recent_txns::RecentTxns;
 use super::records;
 use super::{Adopted, ByKey, Gaps, Heads, Key, Object, Place, Resource, Revision, Seen, TxnId, resource_of};
 use serde::de::DeserializeOwned;
@@ -49,7 +49,8 @@ pub struct Snapshot {
     pub objects: Vec<(Key, Revision, Value)>,
     pub(crate) adopted: Vec<(Key, Heads)>,
     /// Transactions that were ordered lately, oldest first.
-    pub(crate) ordered: Vec<(TxnId, Revision)>,
+    #[serde(rename = "ordered")]
+    pub(crate) recent_txns: Vec<(TxnId, Revision)>,
     #[serde(default)]
     pub(crate) term: u64,
     #[serde(default)]
@@ -77,7 +78,7 @@ pub struct Frozen {
     pub objects: ByKey<Arc<Object>>,
     /// The document heads from which each object was last committed; see [`Store::adopted`].
     pub adopted: ByKey<Arc<Heads>>,
-    pub(crate) ordered: Vec<(TxnId, Revision)>,
+    pub(crate) recent_txns: Vec<(TxnId, Revision)>,
     pub(crate) term: u64,
     pub(crate) gaps: Gaps,
 }
@@ -104,7 +105,7 @@ pub struct Store {
     /// See [`Store::gone_but_adopted`].
     gone: BTreeSet<Key>,
     /// Known to those who vote: what is followed says nothing of it.
-    ordered: Ordered,
+    recent_txns: RecentTxns,
     gaps: Gaps,
     history: History,
     record_history: History,
@@ -136,7 +137,7 @@ impl Store {
             by_node: HashMap::new(),
             adopted: ByKey::default(),
             gone: BTreeSet::new(),
-            ordered: Ordered::default(),
+            recent_txns: RecentTxns::default(),
             gaps: Gaps::default(),
             history: History::of_objects(revision),
             record_history: History::of_records(),
@@ -153,7 +154,7 @@ impl Store {
         }
         store.objects = frozen.objects;
         store.adopt(frozen.adopted);
-        store.ordered = frozen.ordered.into_iter().collect();
+        store.recent_txns = frozen.recent_txns.into_iter().collect();
         store.term = frozen.term;
         store.gaps = frozen.gaps;
         store
@@ -169,7 +170,7 @@ impl Store {
                 .map(|(place, object)| (place.key(), object.revision(), object.decoded().into_owned()))
                 .collect(),
             adopted: adopted.map(|(place, heads)| (place.key(), Heads::clone(heads))).collect(),
-            ordered: self.ordered.list(),
+            recent_txns: self.recent_txns.list(),
             term: self.term,
             gaps: self.gaps.clone(),
         }
@@ -181,7 +182,7 @@ impl Store {
             revision: self.revision,
             objects: self.objects.clone(),
             adopted: self.adopted.clone(),
-            ordered: self.ordered.list(),
+            recent_txns: self.recent_txns.list(),
             term: self.term,
             gaps: self.gaps.clone(),
         }
@@ -396,8 +397,8 @@ impl Store {
 
     /// Takes over which transactions were ordered from a store with the same content: every voter must know the same ones,
     /// and a view that only followed knows none.
-    pub fn learn_ordered(&mut self, from: Store) {
-        self.ordered = from.ordered;
+    pub fn learn_committed(&mut self, from: Store) {
+        self.recent_txns = from.recent_txns;
     }
 
     /// Applies a change that the group has committed: the follower's way in.

@@ -213,7 +213,7 @@ fn add(total: &mut Stats, run: &Stats) {
         *total.faults.entry(kind).or_default() += count;
     }
     total.elections += run.elections;
-    total.ordered += run.ordered;
+    total.committed += run.committed;
     total.checked += run.checked;
     total.voter_changes += run.voter_changes;
     total.roster_changes += run.roster_changes;

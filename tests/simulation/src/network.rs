@@ -24,7 +24,7 @@ impl Network {
         self.cuts[from * self.nodes + to] > 0
     }
 
-    pub(crate) fn cut(&mut self, from: usize, to: usize) {
+    pub(crate) fn partition(&mut self, from: usize, to: usize) {
         let cut = &mut self.cuts[from * self.nodes + to];
         *cut = cut.saturating_add(1);
     }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 fn op(fields: &[(&'static str, &str)], saw: &[(&'static str, &str)], what: Did) -> Op {
     let of = |list: &[(&'static str, &str)]| list.iter().map(|(f, v)| (*f, v.to_string())).collect();
     let key = Key::of::<ConfigMap>("default", "a");
-    Op { node: 0, key, what, fields: of(fields), saw: of(saw), outcome: Outcome::Ordered, holders: vec![] }
+    Op { node: 0, key, what, fields: of(fields), saw: of(saw), outcome: Outcome::Committed, holders: vec![] }
 }
 
 fn lost(ops: Vec<Op>, annotations: Value) -> bool {

@@ -120,7 +120,7 @@ fn act_on(verb: Verb) -> Result<ExitCode> {
         Verb::StartDaemon { desktop } => act(desktop, Desktop::restart_daemon),
         Verb::Cut { groups } => {
             let groups = groups.iter().map(|group| parse_group(group)).collect::<Result<Vec<_>>>()?;
-            attached()?.cut(&groups.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
+            attached()?.partition(&groups.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
             Ok(ExitCode::SUCCESS)
         }
         Verb::Heal => {

@@ -227,7 +227,7 @@ impl Race<'_> {
         let followers: Vec<&Desktop> = bench.desktops().iter().filter(|node| node.name() != leader).collect();
         let (alone, other) = (followers[0], followers[1]);
         let rest: Vec<usize> = (1..=bench.desktops().len()).filter(|index| *index != alone.index()).collect();
-        bench.cut(&[&rest, &[alone.index()]])?;
+        bench.partition(&[&rest, &[alone.index()]])?;
         poll_timed(PATIENCE, "the one to know that it is alone", || {
             Ok(contender.knows_it_is_alone(alone)?.then_some(()))
         })?;

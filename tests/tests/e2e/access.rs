@@ -113,7 +113,7 @@ fn users_may_what_their_roles_say_until_they_are_revoked_or_their_time_is_over()
                 Ok(kubectl_as(desktop, file, "get pods -A")?.success())
             })?;
         }
-        bench.cut(&[&[one.index()], &[two.index()]])?;
+        bench.partition(&[&[one.index()], &[two.index()]])?;
         one.loses_quorum(RECOVERS)?;
         kubectl_as(one, &viewer, "get pods -A")?.ok()?;
         let late = kubeconfig(one, one, "lars", "")?;

@@ -134,7 +134,7 @@ fn same_group(before: &ClusterStatus, after: &ClusterStatus) -> Result<()> {
 fn full_groups_that_were_founded_apart_become_one() {
     on_bench(3, |bench| {
         // The switch works, but not yet between the rooms.
-        bench.cut(&[&[1, 2], &[3]])?;
+        bench.partition(&[&[1, 2], &[3]])?;
         bench.each(|desktop| desktop.start_daemon(&Up::default()))?;
         let large = bench.assembled(&[1, 2])?;
         let small = bench.assembled(&[3])?;

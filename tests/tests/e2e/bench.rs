@@ -22,12 +22,12 @@ fn reaches(bench: &Bench, from: usize, to: usize) -> Result<bool> {
 fn full_cuts_and_heals() {
     with_bench(engines(3), |bench| {
         ensure!(reaches(bench, 1, 2)? && reaches(bench, 2, 3)?, "all hear each other at first");
-        bench.cut(&[&[1, 2], &[3]])?;
+        bench.partition(&[&[1, 2], &[3]])?;
         ensure!(reaches(bench, 1, 2)?, "the same side");
         ensure!(!reaches(bench, 1, 3)? && !reaches(bench, 3, 2)?, "the other side");
         bench.heal()?;
         ensure!(reaches(bench, 3, 1)? && reaches(bench, 1, 3)?, "healed");
-        bench.cut_one_way(1, 2)?;
+        bench.partition_one_way(1, 2)?;
         ensure!(!reaches(bench, 1, 2)?, "one way");
         bench.heal()?;
         ensure!(reaches(bench, 1, 2)?, "healed");

@@ -97,7 +97,7 @@ fn kinds_that_people_define_are_kinds_like_any_other_on_every_desktop() {
         workflows_keep_what_nobody_described(two)?;
 
         // Without a quorum an object is kept and adopted, as of any kind.
-        bench.cut(&[&[1, 2], &[3]])?;
+        bench.partition(&[&[1, 2], &[3]])?;
         three.loses_quorum(SOON)?;
         let kept = three.kubectl_with("create -f -", &crontab("lone", "cronSpec: '* * * * *'"))?;
         ensure!(kept.success() && kept.stderr.contains("Warning:"), "{kept}");

@@ -266,7 +266,7 @@ fn full_a_minority_reads_keeps_writes_and_schedules_nothing() {
     on_cluster(3, |bench| {
         let three = bench.desktop(3);
         three.run_replicas("web", 3)?;
-        bench.cut(&[&[1, 2], &[3]])?;
+        bench.partition(&[&[1, 2], &[3]])?;
         three.loses_quorum(SOON)?;
         ensure!(three.kubectl("get pods -o name")?.ok()?.lines().count() >= 3, "reads go on");
         let kept = three.kubectl("create configmap kept --from-literal=a=b")?;

@@ -159,7 +159,7 @@ fn full_a_leader_that_is_cut_off_with_the_voters_schedules_nothing_and_the_large
         let (old_leader, survivor) = (bench.desktop(cut[0]), bench.desktop(rest[0]));
         survivor.run_replicas("web", 5)?;
         survivor.write("before")?;
-        bench.cut(&[&cut, &rest])?;
+        bench.partition(&[&cut, &rest])?;
         // While its leases last it may still order, with two of three voters and nobody who survives it.
         let last = old_leader.kubectl("create configmap of-the-last-moment --from-literal=a=b")?;
         ensure!(last.success(), "{last}");
@@ -270,7 +270,7 @@ fn full_a_leader_that_hears_nobody_is_replaced_and_one_that_a_single_desktop_doe
         let (leader, others) = (leader.index(), others.iter().map(|other| other.index()).collect::<Vec<_>>());
         // A desktop that flaps: it hears the leader no more, then again, three times.
         for round in 0..3 {
-            bench.cut_one_way(leader, others[0])?;
+            bench.partition_one_way(leader, others[0])?;
             let name = bench.desktop(others[0]).name();
             bench.desktop(others[0]).loses_quorum(SOON)?;
             bench.desktop(leader).write(&format!("without-{name}-{round}"))?;
@@ -283,7 +283,7 @@ fn full_a_leader_that_hears_nobody_is_replaced_and_one_that_a_single_desktop_doe
             );
         }
         for &other in &others {
-            bench.cut_one_way(other, leader)?;
+            bench.partition_one_way(other, leader)?;
         }
         together(bench, &others, 3, RECOVERS)?;
         bench.desktop(others[0]).write("without-the-deaf")?;

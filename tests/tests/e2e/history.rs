@@ -28,7 +28,7 @@ fn promises_are_kept(desktops: usize, seed: u64) {
         let tally = Tally::of(&History::read(&dir.join("history.jsonl"))?);
         println!("{tally}");
         // A trial in which little happened shows little; a machine that does much besides makes it slow.
-        ensure!(tally.ordered > 40 && tally.reads > 40 && tally.events > 100, "too quiet: {tally}");
+        ensure!(tally.committed > 40 && tally.reads > 40 && tally.events > 100, "too quiet: {tally}");
         std::fs::remove_dir_all(&dir)?;
         Ok(())
     });

@@ -11,7 +11,7 @@ fn two_edits_of_one_object_are_both_there_and_of_one_field_one_is_and_it_is_said
         let (one, three) = (bench.desktop(1), bench.desktop(3));
         one.run_replicas("web", 1)?;
         one.kubectl("create secret generic key --from-literal=word=first")?.ok()?;
-        bench.cut(&[&[1, 2], &[3]])?;
+        bench.partition(&[&[1, 2], &[3]])?;
         three.loses_quorum(SOON)?;
         let merge = |patch: &str| format!("patch deployment web --type=merge -p '{patch}'");
         one.kubectl(&merge(r#"{"metadata":{"labels":{"side":"most"}},"spec":{"replicas":2}}"#))?.ok()?;

@@ -26,7 +26,7 @@ fn of_both(bench: &Bench, side: [usize; 2], part: &str) -> Result<BTreeMap<Strin
 #[test]
 fn what_runs_in_two_groups_goes_on_in_one() {
     on_bench(4, |bench| {
-        bench.cut(&[&[1, 2], &[3, 4]])?;
+        bench.partition(&[&[1, 2], &[3, 4]])?;
         bench.each(|desktop| desktop.start_daemon(&Up::default()))?;
         let sides = [[1, 2], [3, 4]];
         let mut groups = Vec::new();
@@ -78,7 +78,7 @@ fn what_runs_in_two_groups_goes_on_in_one() {
 #[test]
 fn full_five_who_each_founded_a_group_of_their_own_become_one() {
     on_bench(5, |bench| {
-        bench.cut(&[&[1], &[2], &[3], &[4], &[5]])?;
+        bench.partition(&[&[1], &[2], &[3], &[4], &[5]])?;
         bench.each(|desktop| desktop.start_daemon(&Up::default()))?;
         let mut groups = BTreeSet::new();
         for desktop in bench.desktops() {
@@ -105,12 +105,12 @@ fn full_five_who_each_founded_a_group_of_their_own_become_one() {
 #[test]
 fn full_whom_one_group_has_evicted_the_other_one_loses_too() {
     on_bench(5, |bench| {
-        bench.cut(&[&[1, 2, 3], &[4, 5]])?;
+        bench.partition(&[&[1, 2, 3], &[4, 5]])?;
         bench.each(|desktop| desktop.start_daemon(&Up::default()))?;
         let ours = bench.assembled(&[1, 2, 3])?.group;
         let theirs = bench.assembled(&[4, 5])?.group;
         // The third one is out of reach when the others remove it, and does not hear of it.
-        bench.cut(&[&[1, 2], &[3], &[4, 5]])?;
+        bench.partition(&[&[1, 2], &[3], &[4, 5]])?;
         let (witness, evicted) = (bench.desktop(1), bench.desktop(3));
         bench.wait_until(SOON, "the others to go on without the third", || {
             let done = witness.gaggle(&format!("evict --yes {}", evicted.name()))?;
@@ -118,7 +118,7 @@ fn full_whom_one_group_has_evicted_the_other_one_loses_too() {
             Ok(Some(()))
         })?;
         evicted.loses_quorum(SOON)?;
-        bench.cut(&[&[1, 2], &[3, 4, 5]])?;
+        bench.partition(&[&[1, 2], &[3, 4, 5]])?;
         let joined = bench.assembled(&[3, 4, 5])?.group;
         ensure!(joined == theirs, "its own group {ours} is out of its reach, and it went to {joined}");
         bench.heal()?;
@@ -130,7 +130,7 @@ fn full_whom_one_group_has_evicted_the_other_one_loses_too() {
         let nodes = bench.desktop(5).kubectl("get nodes --no-headers")?.ok()?;
         ensure!(!nodes.contains(&evicted.name()), "{} is still on the roster: {nodes}", evicted.name());
         // It comes back in vain, to those as well who never decided it.
-        bench.cut(&[&[1, 2], &[3, 4, 5]])?;
+        bench.partition(&[&[1, 2], &[3, 4, 5]])?;
         evicted.restart_daemon()?;
         evicted.daemon().wait_end(RECOVERS)
     });

@@ -135,7 +135,7 @@ fn full_down_without_quorum_keeps_a_hosts_state_and_erases_a_guest() {
         guest.start_daemon(&Up::default().arg("--guest"))?;
         bench.wait_until(SOON, "the guest", || guest.gaggle("get node d4")?.ok().map(Some))?;
         three.make_kubeconfig()?;
-        bench.cut(&[&[1, 2], &[3], &[4]])?;
+        bench.partition(&[&[1, 2], &[3], &[4]])?;
         three.loses_quorum(SOON)?;
 
         guest.down()?;

@@ -124,7 +124,7 @@ fn a_long_task_outlasts_a_short_outage_and_moves_after_a_long_one() {
         // After 40 s the pod waits 20 s for its node.
         std::thread::sleep(Duration::from_secs(40));
 
-        bench.cut(&[&rest, &worker])?;
+        bench.partition(&[&rest, &worker])?;
         leader.kubectl(&format!("wait --for=condition=Ready=Unknown node/{name}"))?.ok()?;
         std::thread::sleep(Duration::from_secs(4));
         bench.heal()?;
@@ -146,7 +146,7 @@ fn an_identity_never_runs_on_both_sides_of_a_cut() {
     on_cluster(3, |bench| {
         let one = bench.desktop(1);
         let (out, alone) = run_db(bench, one, "d3")?;
-        bench.cut(&[&[1, 2], &[3]])?;
+        bench.partition(&[&[1, 2], &[3]])?;
         poll_for_text(SOON, &["IdentityHeld", "may still run it"], || {
             one.kubectl(&format!("describe pod {alone}"))?.ok()
         })?;
@@ -237,7 +237,7 @@ spec:
         };
         let patient = inspect(three)?;
 
-        bench.cut(&[&[1, 2], &[3]])?;
+        bench.partition(&[&[1, 2], &[3]])?;
         one.recovers("web", 6, |node| node != "d3")?;
         ensure!(inspect(three)? == patient, "what was cut off goes on");
         bench.heal()?;

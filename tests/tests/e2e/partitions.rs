@@ -36,10 +36,10 @@ fn goes_on(bench: &Bench, side: &[usize], round: usize) -> Result<()> {
         })?;
     }
     let desktop = bench.desktop(side[0]);
-    let ordered = desktop.kubectl(&format!("create configmap many-{round} --from-literal=a=b"))?;
+    let committed = desktop.kubectl(&format!("create configmap many-{round} --from-literal=a=b"))?;
     ensure!(
-        ordered.success() && !ordered.stderr.contains("Warning:"),
-        "ordered, without a warning: {ordered}"
+        committed.success() && !committed.stderr.contains("Warning:"),
+        "ordered, without a warning: {committed}"
     );
     desktop.kubectl(&format!("annotate --overwrite deployment web many={round}"))?.ok()?;
     // What ran on the other side is replaced on this one.
@@ -124,7 +124,7 @@ fn full_any_cut_of_five_desktops_heals() {
             let sides = cut(&leader_first(bench)?);
             let sides: Vec<&[usize]> = sides.iter().map(Vec::as_slice).collect();
             let run = || -> Result<()> {
-                bench.cut(&sides)?;
+                bench.partition(&sides)?;
                 for side in &sides {
                     match side.len() * 2 > 5 {
                         true => goes_on(bench, side, round)?,
@@ -148,7 +148,7 @@ fn full_a_desktop_that_flaps_does_not_unseat_the_leader() {
         let leader = bench.desktop(order[0]);
         let before = leader.status()?;
         for flap in 0..FLAPS {
-            bench.cut(&[&order[..2], &order[2..]])?;
+            bench.partition(&[&order[..2], &order[2..]])?;
             bench.desktop(order[2]).loses_quorum(SOON)?;
             bench.heal()?;
             bench.wait_until(SOON, "the one to be back", || {
@@ -173,8 +173,8 @@ fn a_leader_that_is_not_heard_gives_way_to_one_that_is() {
         let order = leader_first(bench)?;
         let deaf = bench.desktop(order[0]).name();
         // The leader hears the others, and they do not hear it.
-        bench.cut_one_way(order[0], order[1])?;
-        bench.cut_one_way(order[0], order[2])?;
+        bench.partition_one_way(order[0], order[1])?;
+        bench.partition_one_way(order[0], order[2])?;
         bench.wait_until(RECOVERS, "another leader", || {
             let cluster = bench.desktop(order[1]).status()?;
             ensure!(

@@ -186,7 +186,7 @@ fn miss_a_rekey(bench: &Bench, meanwhile: &str) -> Result<()> {
     let before = "gaggle kubeconfig --user ben --role edit -n default > ~/ben
         gaggle volume create data; echo text > file; gaggle volume put file data:";
     script(three, "before", before)?;
-    bench.cut(&[&[1, 2], &[3]])?;
+    bench.partition(&[&[1, 2], &[3]])?;
     bench.eventually(SOON, "the partition", || {
         Ok(one.status()?.ready().len() == 2 && !three.status()?.quorum)
     })?;
@@ -197,7 +197,7 @@ fn miss_a_rekey(bench: &Bench, meanwhile: &str) -> Result<()> {
     bench.heal()?;
     wait_until_locked_out(bench, three)?;
     // It remembers.
-    bench.cut(&[&[1, 2], &[3]])?;
+    bench.partition(&[&[1, 2], &[3]])?;
     ensure!(three.gaggle("up")?.refused()?.contains("serves nobody"));
     bench.heal()?;
     three.start_daemon(&Up::passphrase(&passphrase))?;

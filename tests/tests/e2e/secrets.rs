@@ -125,7 +125,7 @@ fn offline_writes_of_secrets_merge_and_leave_no_earlier_value() {
         }
         let uid = one.get("secret", "merged")?["metadata"]["uid"].clone();
         bench.wait_until(SOON, "the Secrets on d3", || three.get("secret", "deleted").map(Some))?;
-        bench.cut(&[&[1, 2], &[3]])?;
+        bench.partition(&[&[1, 2], &[3]])?;
         three.loses_quorum(SOON)?;
         bench.eventually(SOON, "the majority's quorum", || Ok(one.status()?.quorum))?;
         set(one, "merged", "a", "new")?;

@@ -94,7 +94,7 @@ fn the_nodes_that_stopped_first_resume_and_rerun_nothing() {
 #[test]
 fn full_a_group_that_yields_hands_over_its_results() {
     on_bench(3, |bench| {
-        bench.cut(&[&[1, 2], &[3]])?;
+        bench.partition(&[&[1, 2], &[3]])?;
         bench.each(|desktop| desktop.start_daemon(&Up::default()))?;
         bench.assembled(&[1, 2])?;
         bench.assembled(&[3])?;
@@ -163,7 +163,7 @@ fn full_results_survive_recover_and_the_merge_after_it() {
     on_cluster(3, |bench| {
         let one = bench.desktop(1);
         one.stop_daemon()?;
-        bench.cut(&[&[1], &[2, 3]])?;
+        bench.partition(&[&[1], &[2, 3]])?;
         one.restart_daemon()?;
         status_says(one, &["gaggle recover"])?;
         one.gaggle("recover --yes")?.ok()?;

@@ -67,8 +67,8 @@ impl Shell {
             self.ask_at_ms = now_ms + ASK_AGAIN_MS;
             let propose = self.inputs.propose.clone();
             let question = async move {
-                let ordered = propose.propose(Txn::default()).await;
-                let revision = ordered.ok().and_then(Result::ok).map(|applied| applied.revision);
+                let committed = propose.propose(Txn::default()).await;
+                let revision = committed.ok().and_then(Result::ok).map(|applied| applied.revision);
                 Confirmed { asked_ms: now_ms, revision }
             };
             self.confirming = Some(question.boxed());

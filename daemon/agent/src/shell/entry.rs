@@ -1,7 +1,7 @@
 //! The loop's state for one pod.
 
 use crate::files::Upkeep;
-use crate::identity::{Attempt, Observed, PodId};
+use crate::identity::{FencingToken, Observed, PodId};
 use crate::monitor::Total;
 use crate::planner::Eviction;
 use crate::planner::Memory;
@@ -30,7 +30,7 @@ pub(crate) struct Entry {
     /// `None` if the pod is known only from its containers.
     pub wanted: Option<Wanted>,
     /// The newest fencing token accepted.
-    pub attempt: Attempt,
+    pub fencing_token: FencingToken,
     pub containers: BTreeMap<String, Observed>,
     /// By name, the container that a client last attached to. Its earlier output was replayed then.
     pub joined: BTreeMap<String, String>,
@@ -67,7 +67,7 @@ impl Entry {
         Self {
             id,
             wanted: None,
-            attempt: Attempt::default(),
+            fencing_token: FencingToken::default(),
             containers: BTreeMap::new(),
             joined: BTreeMap::new(),
             memory: Memory::new(now),

@@ -2,7 +2,7 @@
 
 use super::entry::{Entry, Wanted};
 use super::state::Shell;
-use crate::identity::{PodId, attempt_of};
+use crate::identity::{PodId, fencing_token_of};
 use crate::offer::OWNER_APPEARS_WITHIN;
 use crate::spec::{Filling, is_volume_of};
 use gaggle_sched::claims;
@@ -131,9 +131,9 @@ impl Shell {
             }
             present.insert(id.uid.clone());
             let entry = self.entries.entry(id.uid.clone()).or_insert_with(|| Entry::new(id.clone(), now));
-            let attempt = attempt_of(&pod);
-            if attempt < entry.attempt {
-                tracing::warn!(pod = %id.name, namespace = %id.namespace, %attempt, obeyed = %entry.attempt,
+            let fencing_token = fencing_token_of(&pod);
+            if fencing_token < entry.fencing_token {
+                tracing::warn!(pod = %id.name, namespace = %id.namespace, %fencing_token, obeyed = %entry.fencing_token,
                     "ignoring a stale pod binding");
                 continue;
             }
@@ -142,7 +142,7 @@ impl Shell {
             entry.of_group.clone_from(&group);
             entry.offered = None;
             if !same {
-                entry.attempt = attempt;
+                entry.fencing_token = fencing_token;
                 // Its volumes may expose its labels and annotations.
                 let told = |pod: &Pod| (pod.metadata.labels.clone(), pod.metadata.annotations.clone());
                 entry.outdated |= entry.wanted.as_ref().is_none_or(|wanted| told(&wanted.pod) != told(&pod));

@@ -109,7 +109,7 @@ impl Shell {
             .entries
             .entry(uid.clone())
             .or_insert_with(|| Entry::new(observed.pod.clone(), Timestamp::now()));
-        entry.attempt = entry.attempt.max(observed.attempt);
+        entry.fencing_token = entry.fencing_token.max(observed.fencing_token);
         // The event or reply for its start or exit may have been lost with the connection.
         match observed.state {
             RunState::Created => {}

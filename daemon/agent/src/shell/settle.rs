@@ -5,7 +5,7 @@ use super::state::{Outcome, Shell};
 use crate::engine::RunState;
 use crate::files::{self, Renew};
 use crate::hold::May;
-use crate::identity::{Role, attempt_of};
+use crate::identity::{Role, fencing_token_of};
 use crate::mounts::PodMounts;
 use crate::offer::{self, Offer};
 use crate::planner::{self, Action, Hook, Input, PodNote, note_for, notes_between};
@@ -80,7 +80,7 @@ impl Shell {
         let dir = self.pod_dir(uid);
         let Some(entry) = self.entries.get(uid) else { return };
         // The containers have a newer fencing token than the local replica, so the desired state is not known yet.
-        if attempt_of(&wanted.pod) < entry.attempt {
+        if fencing_token_of(&wanted.pod) < entry.fencing_token {
             return self.settle_held(uid, now);
         }
         let may = self.inputs.hold.may(entry.is_single());

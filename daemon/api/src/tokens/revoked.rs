@@ -19,7 +19,7 @@ pub(crate) const REVOKED: (&str, &str) = ("kube-system", "gaggle-revoked-users")
 #[derive(Clone, Debug, Default)]
 pub struct Revocations {
     /// What the ConfigMap holds as this desktop's document has it.
-    unordered: Arc<RwLock<BTreeMap<String, Value>>>,
+    uncommitted: Arc<RwLock<BTreeMap<String, Value>>>,
 }
 
 impl Revocations {
@@ -32,14 +32,14 @@ impl Revocations {
     pub fn heard(&self, document: Option<&Value>) {
         let data = document.and_then(|object| object.get("data")).and_then(Value::as_object);
         let notes = data.into_iter().flatten().map(|(key, note)| (key.clone(), note.clone())).collect();
-        *self.unordered.write().unwrap_or_else(PoisonError::into_inner) = notes;
+        *self.uncommitted.write().unwrap_or_else(PoisonError::into_inner) = notes;
     }
 
     /// The last issue of a user's tokens that was revoked, and every one before it with it; 0 if none was.
     fn last(&self, store: &Store, user: &str) -> u32 {
-        let ordered = store.get(&Self::key()).and_then(|object| object.value().get("data")?.as_object());
-        let unordered = self.unordered.read().unwrap_or_else(PoisonError::into_inner);
-        last_issue(ordered.into_iter().flat_map(|data| data.keys()).chain(unordered.keys()), user)
+        let committed = store.get(&Self::key()).and_then(|object| object.value().get("data")?.as_object());
+        let uncommitted = self.uncommitted.read().unwrap_or_else(PoisonError::into_inner);
+        last_issue(committed.into_iter().flat_map(|data| data.keys()).chain(uncommitted.keys()), user)
     }
 
     pub(crate) fn is_revoked(&self, store: &Store, user: &str, issue: u32) -> bool {
@@ -48,7 +48,7 @@ impl Revocations {
 
     /// What was heard, for whoever writes the ConfigMap: nothing of it may get lost.
     pub(crate) fn notes(&self) -> BTreeMap<String, Value> {
-        self.unordered.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.uncommitted.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The issue that a user's tokens belong to now.

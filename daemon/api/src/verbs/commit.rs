@@ -95,7 +95,7 @@ pub(crate) async fn commit(state: &ApiState, pending: Pending<'_>) -> Result<Don
     let is_conditional = is_judged || (intent == Intent::Drop && !charges.is_empty());
     let refuse = |unavailable: &Unavailable| Err(ApiError::from_unavailable(unavailable).into());
     // The same wish where nobody orders it: the object may have been edited since what is shown of it was ordered.
-    let unordered = async |prepared: Option<Adopted>| {
+    let uncommitted = async |prepared: Option<Adopted>| {
         let change = match (base.map(request_of), &request) {
             _ if !bears_intent => return Ok(prepared),
             (Some(base), Some(request)) => state.documents.prepare_edit(&key, &base, request).await,
@@ -110,7 +110,7 @@ pub(crate) async fn commit(state: &ApiState, pending: Pending<'_>) -> Result<Don
         if is_conditional {
             return refuse(&why);
         }
-        let adopted = unordered(None).await?;
+        let adopted = uncommitted(None).await?;
         return keep(state, &key, shown, adopted, why).await;
     }
     let adopted = match bears_intent {
@@ -138,7 +138,7 @@ pub(crate) async fn commit(state: &ApiState, pending: Pending<'_>) -> Result<Don
         // nothing twice, and whoever asked knows that their wish is not lost.
         Err(unavailable @ Unavailable::Unknown(_)) => keep(state, &key, shown, adopted, unavailable).await,
         Err(unavailable @ Unavailable::NoQuorum(_)) => {
-            let adopted = unordered(adopted).await?;
+            let adopted = uncommitted(adopted).await?;
             keep(state, &key, shown, adopted, unavailable).await
         }
         Err(unavailable) => refuse(&unavailable),

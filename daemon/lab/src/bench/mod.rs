@@ -186,8 +186,8 @@ impl Bench {
     }
 
     /// Partitions the network into these groups. Unlisted nodes stay with the first group.
-    pub fn cut(&self, groups: &[&[usize]]) -> Result<()> {
-        switch::cut(&self.layout, groups)
+    pub fn partition(&self, groups: &[&[usize]]) -> Result<()> {
+        switch::partition(&self.layout, groups)
     }
 
     /// Puts a node behind NAT of its own. Call it before the node is first switched on.
@@ -202,8 +202,8 @@ impl Bench {
     }
 
     /// Drops every frame from one node to another, but not in the reverse direction.
-    pub fn cut_one_way(&self, from: usize, to: usize) -> Result<()> {
-        switch::cut_one_way(&self.layout, from, to)
+    pub fn partition_one_way(&self, from: usize, to: usize) -> Result<()> {
+        switch::partition_one_way(&self.layout, from, to)
     }
 
     /// Ends all partitions.

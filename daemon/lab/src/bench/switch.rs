@@ -99,7 +99,7 @@ pub(super) fn unplug(layout: &Layout, index: usize) -> Result<()> {
 }
 
 /// Puts each group on its own bridge; the first stays on the main bridge.
-pub(super) fn cut(layout: &Layout, groups: &[&[usize]]) -> Result<()> {
+pub(super) fn partition(layout: &Layout, groups: &[&[usize]]) -> Result<()> {
     // A node that moves to a bridge must not briefly meet nodes that have yet to leave it.
     for &index in groups.iter().skip(1).copied().flatten() {
         ip(&format!("-n {} link set {} nomaster", layout.switch(), Layout::port(index)))?;
@@ -117,7 +117,7 @@ pub(super) fn cut(layout: &Layout, groups: &[&[usize]]) -> Result<()> {
 }
 
 /// Drops the frames of one direction.
-pub(super) fn cut_one_way(layout: &Layout, from: usize, to: usize) -> Result<()> {
+pub(super) fn partition_one_way(layout: &Layout, from: usize, to: usize) -> Result<()> {
     let (from, to) = (Layout::port(from), Layout::port(to));
     ip(&format!("netns exec {} ebtables -A FORWARD -i {from} -o {to} -j DROP", layout.switch()))
 }

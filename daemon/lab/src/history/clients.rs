@@ -130,7 +130,7 @@ pub(crate) fn probe(
                 }
                 (other, _) => other,
             };
-            anyhow::ensure!(matches!(outcome, Outcome::Ordered { .. }), "the last one was {outcome:?}");
+            anyhow::ensure!(matches!(outcome, Outcome::Committed { .. }), "the last one was {outcome:?}");
             Ok(Some(()))
         })?;
     }
@@ -259,10 +259,10 @@ impl<'a> Client<'a> {
         let deletes = matches!(action, Action::Delete { .. });
         match self.perform(action) {
             // Reuse the name: it must be a new object, whatever the documents retain of the old one.
-            Outcome::Ordered { .. } if deletes && self.seed.percent(60) => {
+            Outcome::Committed { .. } if deletes && self.seed.percent(60) => {
                 self.thing = Thing { number: self.thing.number, ..Thing::default() };
             }
-            Outcome::Ordered { version } if !deletes && self.thing.changes < 5 => {
+            Outcome::Committed { version } if !deletes && self.thing.changes < 5 => {
                 self.thing.changes += 1;
                 self.thing.abandoned = version.is_none();
                 self.thing.version = version;
@@ -279,7 +279,7 @@ impl<'a> Client<'a> {
         let outcome = ask(self.access, desktop, &action);
         self.recorder.complete(op, &outcome);
         let seen = match &outcome {
-            Outcome::Ordered { version } => version.as_ref().map_or(0, |version| version.revision),
+            Outcome::Committed { version } => version.as_ref().map_or(0, |version| version.revision),
             Outcome::Found { version } => version.revision,
             Outcome::Listed { revision, .. } => *revision,
             _ => 0,
@@ -353,7 +353,7 @@ fn outcome(action: &Action, answer: Result<Answer, Failure>) -> Outcome {
                 uid: answer.body["metadata"]["uid"].as_str().map(str::to_owned),
             },
             // A deletion answers with a status, not with the object.
-            None => Outcome::Ordered { version: version(&answer.body) },
+            None => Outcome::Committed { version: version(&answer.body) },
         },
         (404, Action::Get { .. }) => Outcome::Absent,
         // With 500 and 504, a write may have happened.
@@ -408,10 +408,10 @@ mod tests {
     #[test]
     fn every_answer_to_a_write_has_its_meaning() {
         let create = Action::Create { name: "a".into(), fields: Fields::new() };
-        assert!(matches!(answered(&create, 201, &[]), Outcome::Ordered { version: Some(_) }));
+        assert!(matches!(answered(&create, 201, &[]), Outcome::Committed { version: Some(_) }));
         assert!(matches!(
             answered(&create, 201, &["299 gaggle \"something else\""]),
-            Outcome::Ordered { .. }
+            Outcome::Committed { .. }
         ));
         let kept = "299 gaggle \"no quorum: kept as intent on this desktop\"";
         assert!(matches!(answered(&create, 201, &[kept]), Outcome::Kept { .. }));

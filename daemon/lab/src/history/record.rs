@@ -97,7 +97,8 @@ impl Action {
 #[expect(missing_docs, reason = "each variant's comment explains its fields")]
 pub enum Outcome {
     /// A write that was acknowledged as committed. A deletion may return no version.
-    Ordered { version: Option<Version> },
+    #[serde(rename = "ordered")]
+    Committed { version: Option<Version> },
     /// A write that was acknowledged with a `Warning:`: stored locally, not yet committed. `uid` is the object's, as known to the
     /// node that stored it.
     Kept {
@@ -309,7 +310,7 @@ mod tests {
         let version = Version { uid: "u".into(), revision: 1 << 60, fields: Fields::new() };
         let action = Action::Delete { name: "a".into(), expects: version.clone() };
         let op = recorder.invoke(3, 2, &action);
-        recorder.complete(op, &Outcome::Ordered { version: None });
+        recorder.complete(op, &Outcome::Committed { version: None });
         recorder.complete(op, &Outcome::Kept { warning: "no quorum".into(), uid: None });
         recorder.watched(1, 1, Told::Added { name: "a".into(), version: version.clone() });
         recorder.watched(1, 1, Told::Expired);

@@ -7,7 +7,7 @@ use super::record::{Entry, History, Outcome};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Writes that were acknowledged as committed.
-    pub ordered: usize,
+    pub committed: usize,
     pub(crate) kept: usize,
     pub(crate) refused: usize,
     pub(crate) unknown: usize,
@@ -23,7 +23,7 @@ impl std::fmt::Display for Tally {
         write!(
             f,
             "{} writes committed, {} stored without quorum, {} refused, {} unknown; {} reads; {} watch events; {} faults",
-            self.ordered, self.kept, self.refused, self.unknown, self.reads, self.events, self.faults
+            self.committed, self.kept, self.refused, self.unknown, self.reads, self.events, self.faults
         )
     }
 }
@@ -37,7 +37,7 @@ impl Tally {
             for operation in &operations.all {
                 let count = match operation.outcome {
                     _ if !operation.action.writes() => &mut tally.reads,
-                    Some(Outcome::Ordered { .. }) => &mut tally.ordered,
+                    Some(Outcome::Committed { .. }) => &mut tally.committed,
                     Some(Outcome::Kept { .. }) => &mut tally.kept,
                     Some(Outcome::Refused { .. }) => &mut tally.refused,
                     _ => &mut tally.unknown,

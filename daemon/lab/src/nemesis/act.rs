@@ -69,7 +69,7 @@ pub(crate) fn inject(cluster: &Cluster, fault: &Fault, roles: &Roles) -> Result<
     let mut repairs = Repairs::load(bench)?;
     check_possible(cluster, fault, &nodes, &repairs)?;
     match fault {
-        Fault::Cut(_) | Fault::OneWay(..) | Fault::Flap(..) => repairs.partition = true,
+        Fault::Partition(_) | Fault::OneWay(..) | Fault::Flap(..) => repairs.partition = true,
         Fault::Lossy(_) => repairs.loss = true,
         Fault::Delay(_) => repairs.delay = true,
         Fault::Readdress(_) => repairs.addresses.extend(&nodes),
@@ -92,13 +92,13 @@ pub(crate) fn inject(cluster: &Cluster, fault: &Fault, roles: &Roles) -> Result<
         Fault::PowerCut(_) => each(&Desktop::power_cut),
         Fault::Leave(_) => each(&|node| end_daemon(node, stop_as_service)),
         Fault::Sleep(_) => each(&Desktop::suspend),
-        Fault::Cut(groups) => {
+        Fault::Partition(groups) => {
             let groups: Vec<_> = groups.iter().skip(1).map(|group| numbers(group)).collect();
             partition(cluster, &groups)
         }
-        Fault::OneWay(from, to) => numbers(from)
-            .into_iter()
-            .try_for_each(|from| numbers(to).into_iter().try_for_each(|to| bench.cut_one_way(from, to))),
+        Fault::OneWay(from, to) => numbers(from).into_iter().try_for_each(|from| {
+            numbers(to).into_iter().try_for_each(|to| bench.partition_one_way(from, to))
+        }),
         Fault::Flap(who, times) => (0..*times).try_for_each(|_| {
             partition(cluster, &[vec![roles.node(who)]])?;
             std::thread::sleep(FLAP);
@@ -134,7 +134,7 @@ fn check_possible(cluster: &Cluster, fault: &Fault, nodes: &[usize], repairs: &R
         ensure!(cuts_power || !node.is_suspended(), "{} is suspended: {REMEDY}", node.name());
     }
     let conflicts = match fault {
-        Fault::Cut(_) | Fault::Flap(..) => repairs.delay || repairs.partition,
+        Fault::Partition(_) | Fault::Flap(..) => repairs.delay || repairs.partition,
         Fault::OneWay(..) => repairs.delay,
         Fault::Delay(_) => repairs.partition,
         _ => false,
@@ -166,7 +166,7 @@ pub(crate) fn check_clocks(cluster: &Cluster) -> Result<()> {
 fn partition(cluster: &Cluster, groups: &[Vec<usize>]) -> Result<()> {
     let mut rest = cluster.nodes();
     rest.retain(|node| !groups.iter().any(|group| group.contains(node)));
-    cluster.bench.cut(&std::iter::once(&rest).chain(groups).map(Vec::as_slice).collect::<Vec<_>>())
+    cluster.bench.partition(&std::iter::once(&rest).chain(groups).map(Vec::as_slice).collect::<Vec<_>>())
 }
 
 fn stop_as_service(node: &Desktop) -> Result<()> {

@@ -33,7 +33,7 @@ pub enum Fault {
     /// Suspend: the link is down and all processes are frozen.
     Sleep(Vec<Who>),
     /// A network partition into these groups.
-    Cut(Vec<Vec<Who>>),
+    Partition(Vec<Vec<Who>>),
     /// Packets from the first nodes never reach the second ones.
     OneWay(Vec<Who>, Vec<Who>),
     /// Its link goes down and up this many times.
@@ -75,7 +75,7 @@ impl Fault {
             | Self::Shutdown(who, _) => who.iter().filter(|who| !matches!(who, Who::Guest(_))).count(),
             Self::KillAll => desktops,
             Self::Leave(_) | Self::ReadOnlyDisk(_) | Self::Starve(..) | Self::LoseDisk(_) => 1,
-            Self::Cut(_)
+            Self::Partition(_)
             | Self::OneWay(..)
             | Self::Flap(..)
             | Self::Lossy(_)
@@ -106,7 +106,7 @@ impl Fault {
             | Self::StopEngine(who)
             | Self::Starve(who, _) => vec![*who],
             Self::KillAll
-            | Self::Cut(_)
+            | Self::Partition(_)
             | Self::OneWay(..)
             | Self::Flap(..)
             | Self::Lossy(_)
@@ -117,7 +117,10 @@ impl Fault {
     /// Whether it is a network fault.
     #[must_use]
     pub(crate) fn is_of_network(&self) -> bool {
-        matches!(self, Self::Cut(_) | Self::OneWay(..) | Self::Flap(..) | Self::Lossy(_) | Self::Delay(_))
+        matches!(
+            self,
+            Self::Partition(_) | Self::OneWay(..) | Self::Flap(..) | Self::Lossy(_) | Self::Delay(_)
+        )
     }
 
     /// Whether the node keeps running its containers but cannot kill them in time. At-most-once pods are safe only while such a
@@ -157,7 +160,7 @@ impl Fault {
             Self::Leave(_) => format!("stop {nodes}"),
             Self::Sleep(_) => format!("suspend {nodes}"),
             // The first group is the rest.
-            Self::Cut(groups) => {
+            Self::Partition(groups) => {
                 let groups: Vec<_> = groups.iter().skip(1).map(|group| join(group, ",")).collect();
                 format!("partition {}", groups.join(" "))
             }

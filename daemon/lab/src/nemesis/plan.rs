@@ -48,8 +48,7 @@ pub(crate) enum Kind {
     Leave,
     #[value(name = "suspend")]
     Sleep,
-    #[value(name = "partition")]
-    Cut,
+    Partition,
     OneWay,
     Flap,
     #[value(name = "loss")]
@@ -92,7 +91,7 @@ impl Kind {
             Self::Kill
             | Self::PowerCut
             | Self::Sleep
-            | Self::Cut
+            | Self::Partition
             | Self::FullDisk
             | Self::Shutdown
             | Self::Guests => 3,
@@ -270,7 +269,7 @@ fn action(seed: &mut Seed, choices: &Choices) -> Action {
         Kind::PowerCut => Fault::PowerCut(few(seed)),
         Kind::Leave => Fault::Leave(few(seed)[0]),
         Kind::Sleep => Fault::Sleep(few(seed)),
-        Kind::Cut => {
+        Kind::Partition => {
             let minority = few(seed);
             let mut rest = everybody.clone();
             rest.retain(|who| !minority.contains(who));
@@ -280,7 +279,7 @@ fn action(seed: &mut Seed, choices: &Choices) -> Action {
                 let lone = groups[0].pop();
                 groups.push(lone.into_iter().collect());
             }
-            Fault::Cut(groups)
+            Fault::Partition(groups)
         }
         Kind::OneWay => {
             let some = few(seed);

@@ -164,7 +164,7 @@ mod tests {
             read(&serde_json::json!({"verdict": "failed", "schedule": schedule}).to_string()).unwrap();
         for action in stages.iter_mut().flat_map(|stage| &mut stage.actions) {
             // The first group of a partition stands for all other nodes, and is not written.
-            if let Action::Node(Fault::Cut(groups)) = action {
+            if let Action::Node(Fault::Partition(groups)) = action {
                 groups[0].clear();
             }
         }

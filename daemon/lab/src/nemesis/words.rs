@@ -280,7 +280,7 @@ impl<'a> Resolver<'a> {
                 let is_whole = groups[0].len() == self.count;
                 ensure!(!is_whole, Usage("one group of all nodes is no partition: name one side".into()));
                 // The first group stands for the rest.
-                Fault::Cut([vec![Vec::new()], groups].concat())
+                Fault::Partition([vec![Vec::new()], groups].concat())
             }
             Words::OneWay { from, to } => Fault::OneWay(self.group(&from)?, self.group(&to)?),
             Words::Flap { node, times } => Fault::Flap(self.one(&node)?, times.into()),

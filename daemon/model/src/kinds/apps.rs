@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 pub(super) static KINDS: &[Entry] = &[
     Entry {
-        keeping: Keeping::Ordered,
+        keeping: Keeping::Committed,
         validate: validate::workload::controller_revision,
         validate_update: validate::workload::controller_revision_update,
         ..Entry::of::<ControllerRevision>(table::workload::CONTROLLER_REVISION)

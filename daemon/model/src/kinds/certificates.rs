@@ -16,7 +16,7 @@ const STRATEGY: Strategy = Strategy::USUAL
 
 pub(super) static KINDS: &[Entry] = &[Entry {
     short_names: &["csr"],
-    keeping: Keeping::Ordered,
+    keeping: Keeping::Committed,
     strategy: STRATEGY,
     subresources: &[Subresource::Status, Subresource::Approval],
     fields: &[("spec.signerName", &["/spec/signerName"], "")],

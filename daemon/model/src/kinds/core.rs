@@ -27,7 +27,7 @@ pub(super) static KINDS: &[Entry] = &[
     },
     Entry {
         short_names: &["ev"],
-        keeping: Keeping::Ordered,
+        keeping: Keeping::Committed,
         strategy: Strategy::MADE_BY_PUT,
         fields: field::EVENT,
         ..Entry::of::<Event>(table::core::EVENT)
@@ -52,7 +52,7 @@ pub(super) static KINDS: &[Entry] = &[
     },
     Entry {
         short_names: &["no"],
-        keeping: Keeping::Ordered,
+        keeping: Keeping::Committed,
         subresources: &[Subresource::Status],
         fields: &[("spec.unschedulable", &["/spec/unschedulable"], "false")],
         validate: validate::core::node,
@@ -153,7 +153,7 @@ pub(super) static KINDS: &[Entry] = &[
         ..Entry::of::<Service>(table::core::SERVICE)
     },
     Entry {
-        keeping: Keeping::Ordered,
+        keeping: Keeping::Committed,
         strategy: Strategy { creates_on_update: true, ..Strategy::CONDITIONAL },
         validate: validate::core::lease,
         ..Entry::of::<Lease>(table::core::LEASE)
@@ -164,7 +164,7 @@ pub(super) static KINDS: &[Entry] = &[
 pub(super) static TWINS: &[Twin] = &[Twin {
     entry: Entry {
         short_names: &["ev"],
-        keeping: Keeping::Ordered,
+        keeping: Keeping::Committed,
         strategy: Strategy::MADE_BY_PUT,
         fields: field::EVENT_V1,
         validate: events_v1::validate,

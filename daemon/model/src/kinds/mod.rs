@@ -97,7 +97,7 @@ pub enum Keeping {
     /// Also stored as desired state, so it can be written without quorum.
     Intent,
     /// Only in the committed state, so writes need quorum.
-    Ordered,
+    Committed,
 }
 
 /// One kind of Kubernetes' own, as the table has it.

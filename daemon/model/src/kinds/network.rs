@@ -31,7 +31,7 @@ pub(super) static KINDS: &[Entry] = &[
         ..Entry::of::<NetworkPolicy>(table::network::POLICY)
     },
     Entry {
-        keeping: Keeping::Ordered,
+        keeping: Keeping::Committed,
         default: defaults::network::slice,
         validate: validate::endpoints::slice,
         validate_update: validate::endpoints::slice_update,

@@ -27,14 +27,14 @@ pub(super) static KINDS: &[Entry] = &[
         ..Entry::of::<CSIDriver>(table::storage::DRIVER)
     },
     Entry {
-        keeping: Keeping::Ordered,
+        keeping: Keeping::Committed,
         strategy: CSI,
         validate: validate::storage::node,
         validate_update: validate::storage::node_update,
         ..Entry::of::<CSINode>(table::storage::NODE)
     },
     Entry {
-        keeping: Keeping::Ordered,
+        keeping: Keeping::Committed,
         strategy: CSI,
         subresources: &[Subresource::Status],
         begin: |attachment: &mut Value| set(attachment, "status", json!({"attached": false})),
@@ -43,7 +43,7 @@ pub(super) static KINDS: &[Entry] = &[
         ..Entry::of::<VolumeAttachment>(table::storage::ATTACHMENT)
     },
     Entry {
-        keeping: Keeping::Ordered,
+        keeping: Keeping::Committed,
         strategy: CSI,
         validate: validate::storage::capacity,
         validate_update: validate::storage::capacity_update,

@@ -50,7 +50,7 @@ const NEVER: Duration = Duration::from_secs(3600);
 pub(in crate::consensus) struct Leading {
     /// The lineage and the term that this node leads.
     pub(crate) of: Option<(Lineage, u64)>,
-    pub(crate) acts: bool,
+    pub(crate) has_quorum: bool,
     pub(crate) count: Option<Count>,
     /// The peers whose leases are valid now.
     pub(crate) held: Arc<BTreeSet<String>>,
@@ -269,7 +269,7 @@ impl Leader {
     /// Whether every member holds a lease, and nothing waits for the next round of requests.
     fn is_settled(&self) -> bool {
         let leading = self.leading.borrow();
-        let has_all_leases = leading.acts && leading.count.is_some_and(|count| count.there == count.of);
+        let has_all_leases = leading.has_quorum && leading.count.is_some_and(|count| count.there == count.of);
         let is_changing = self.changing.is_some() || self.roster.0.before.is_some();
         has_all_leases && self.orders && self.asking.is_empty() && !is_changing && !*self.paused.borrow()
     }
@@ -341,24 +341,30 @@ impl Leader {
             .filter(|_| self.roster_read != RosterRead::Missing)
             .map(|_| self.leases.standing(&self.roster.0, now_ms));
         let until = match (&self.lead, standing) {
-            (Some((lineage, term)), Some(Standing::Acts { until_ms })) => {
+            (Some((lineage, term)), Some(Standing::Quorate { until_ms })) => {
                 Some((lineage.clone(), *term, until_ms))
             }
             _ => None,
         };
-        let acts = until.is_some();
+        let has_quorum = until.is_some();
         let count = self.lead.as_ref().map(|_| self.roster.0.count(|peer| self.leases.holds(peer, now_ms)));
         let leads_for_ms = u64::try_from(self.lead_since.elapsed().as_millis()).unwrap_or(u64::MAX);
         let there = count.map_or(0, |count| count.there);
-        self.orders |= acts && lease::may_order(self.voters, there, self.max_voters, leads_for_ms);
+        self.orders |= has_quorum && lease::may_order(self.voters, there, self.max_voters, leads_for_ms);
         *self.until.lock().unwrap_or_else(PoisonError::into_inner) = until.filter(|_| self.orders);
         let members = self.roster.0.members.iter();
         let held = Arc::new(members.filter(|peer| self.leases.holds(peer, now_ms)).cloned().collect());
-        let leading = Leading { of: self.lead.clone(), acts, count, held };
+        let leading = Leading { of: self.lead.clone(), has_quorum, count, held };
         self.leading.send_if_modified(|last| {
-            if last.acts != leading.acts {
+            if last.has_quorum != leading.has_quorum {
                 let (there, of) = leading.count.map_or((0, 0), |count| (count.there, count.of));
-                tracing::info!(acts, leads = leading.of.is_some(), there, of, "this leader's quorum changed");
+                tracing::info!(
+                    has_quorum,
+                    leads = leading.of.is_some(),
+                    there,
+                    of,
+                    "this leader's quorum changed"
+                );
             }
             std::mem::replace(last, leading.clone()) != leading
         });
@@ -380,7 +386,7 @@ impl Leader {
         let question = LeaseAsk {
             lineage: lead.0.clone(),
             term: lead.1,
-            acting: leading.acts,
+            quorate: leading.has_quorum,
             holds: false,
             there: count.there,
             of: count.of,
@@ -461,8 +467,8 @@ impl Leader {
             self.change_after = Instant::now() + CHANGE_AGAIN;
         }
         let settles = self.roster.0.before.is_some();
-        let acts = self.leading.borrow().acts;
-        if self.changing.is_some() || Instant::now() < self.change_after || !acts || !(all || settles) {
+        let has_quorum = self.leading.borrow().has_quorum;
+        if self.changing.is_some() || Instant::now() < self.change_after || !has_quorum || !(all || settles) {
             return;
         }
         let members = self.membership.members().borrow().clone();
@@ -488,16 +494,16 @@ impl Leader {
     }
 
     fn resign_if_forlorn(&mut self, group: &Group) {
-        let acts = self.leading.borrow().acts;
+        let has_quorum = self.leading.borrow().has_quorum;
         let members = self.membership.members().borrow().clone();
         let alive = |peer: &str| {
             let known = PeerId::from_str(peer).ok();
             members.iter().any(|member| Some(member.peer) == known && member.alive)
         };
-        if acts {
+        if has_quorum {
             self.resigns_for = RESIGN_MIN;
         }
-        if acts || !self.roster.0.has_majority(alive) {
+        if has_quorum || !self.roster.0.has_majority(alive) {
             self.waits_since = None;
             return;
         }

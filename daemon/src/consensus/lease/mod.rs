@@ -33,7 +33,8 @@ pub(super) struct LeaseAsk {
     pub lineage: Lineage,
     pub term: u64,
     /// Whether the leader has quorum.
-    pub acting: bool,
+    #[serde(rename = "acting")]
+    pub quorate: bool,
     /// Whether the leader holds the receiver's lease: its last answer arrived.
     pub holds: bool,
     /// The number of leases held, and of members.

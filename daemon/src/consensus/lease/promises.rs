@@ -26,7 +26,7 @@ pub(in crate::consensus) struct HeardLeader {
     pub(crate) lineage: Lineage,
     pub(crate) peer: PeerId,
     pub(crate) term: u64,
-    pub(crate) acting: bool,
+    pub(crate) quorate: bool,
     pub(crate) count: Count,
     pub(crate) at_ms: u64,
 }
@@ -165,7 +165,7 @@ impl Promises {
             return Answer::Unable(why);
         }
         kept.given_ms = boottime_ms();
-        if ask.acting && ask.holds && !self.may_await_nodes(&ask.lineage, &mut kept.awaits_none) {
+        if ask.quorate && ask.holds && !self.may_await_nodes(&ask.lineage, &mut kept.awaits_none) {
             self.shared.led.send_replace(boottime_ms());
         }
         drop((kept, saving));
@@ -296,8 +296,8 @@ impl Promises {
 
     fn hear(&self, peer: PeerId, ask: &LeaseAsk) {
         let (lineage, at_ms) = (ask.lineage.clone(), boottime_ms());
-        let (term, acting, count) = (ask.term, ask.acting, ask.count());
-        let heard = HeardLeader { lineage, peer, term, acting, count, at_ms };
+        let (term, quorate, count) = (ask.term, ask.quorate, ask.count());
+        let heard = HeardLeader { lineage, peer, term, quorate, count, at_ms };
         self.shared.heard.send_if_modified(|last| {
             let older =
                 last.as_ref().is_some_and(|last| last.lineage == heard.lineage && last.term > heard.term);
@@ -334,7 +334,15 @@ mod tests {
 
     fn question(epoch: u64) -> LeaseAsk {
         let lineage = lineage(epoch);
-        LeaseAsk { lineage, term: 1, acting: true, holds: true, there: 2, of: 3, roster: Revision::default() }
+        LeaseAsk {
+            lineage,
+            term: 1,
+            quorate: true,
+            holds: true,
+            there: 2,
+            of: 3,
+            roster: Revision::default(),
+        }
     }
 
     fn founding(epoch: u64) -> Ask {
@@ -367,7 +375,7 @@ mod tests {
         let promises = node.start();
         assert!(matches!(promises.lease(leader, &question(1)).await, Answer::Lease { .. }));
         assert_eq!(raft::load_promises(&node.file()).unwrap().unwrap().given, Some(lineage(1)));
-        assert!(promises.heard().borrow().as_ref().is_some_and(|heard| heard.acting && heard.is_recent()));
+        assert!(promises.heard().borrow().as_ref().is_some_and(|heard| heard.quorate && heard.is_recent()));
         let held = promises.preview(leader, &founding(2)).await;
         assert_eq!(held, Err(NoPromise::Led));
         // The time of a lease is the machine's, which no test can turn.

@@ -206,7 +206,7 @@ mod tests {
                     gate.wait_for(|open| *open).await.unwrap();
                     let answers = txns.iter().map(|txn| {
                         let number: u64 = rmp_serde::from_slice(txn).unwrap();
-                        Answer::Ordered(Ok(Applied { revision: Revision(number) }))
+                        Answer::Committed(Ok(Applied { revision: Revision(number) }))
                     });
                     rmp_serde::to_vec_named(&Answers(answers.collect())).unwrap()
                 }
@@ -218,7 +218,7 @@ mod tests {
 
     async fn bring(courier: &Courier, to: PeerId, number: u64) -> Revision {
         match courier.bring(to, rmp_serde::to_vec(&number).unwrap()).await {
-            Answer::Ordered(Ok(applied)) => applied.revision,
+            Answer::Committed(Ok(applied)) => applied.revision,
             other => panic!("{other:?}"),
         }
     }

@@ -360,7 +360,7 @@ impl Shell {
         self.update_instance_voters();
         self.revive_failed_instance().await;
         self.drop_unnamed_instance().await;
-        if self.acts() {
+        if self.has_quorum() {
             if let Some(begun) = self.begun.take_if(|begun| self.of.borrow().as_ref() == Some(&begun.of)) {
                 self.tell.begun(&begun);
             }
@@ -383,7 +383,7 @@ impl Shell {
         if let Some(known) = self.known() {
             self.voters = known.voters;
         }
-        if self.acting().is_some() {
+        if self.quorate().is_some() {
             self.confirmed = true;
             self.without_quorum_since = Instant::now();
         }
@@ -419,7 +419,7 @@ impl Shell {
             muster: self.muster,
             apart_for_ms: self.apart_since.map_or(0, millis),
             votes: self.own_status().is_some_and(votes),
-            acting: self.acting().map(peer_text),
+            quorate: self.quorate().map(peer_text),
             heard: self.confirmed,
             holds: self.holds_anything_of(&lineage),
             lineage,
@@ -460,7 +460,7 @@ impl Shell {
         let heard = heard.borrow();
         let of = self.of.borrow();
         let leads = heard.as_ref().filter(|heard| Some(&heard.lineage) == of.as_ref());
-        let leads = leads.filter(|heard| heard.acting && heard.is_recent() && heard.peer != self.me);
+        let leads = leads.filter(|heard| heard.quorate && heard.is_recent() && heard.peer != self.me);
         let passed = leads.zip(term).is_some_and(|(heard, term)| heard.term > term);
         self.passed_since = passed.then(|| self.passed_since.unwrap_or_else(Instant::now));
     }
@@ -547,7 +547,7 @@ fn claim(facts: &GroupFacts) -> Option<Claim> {
         members,
         part,
         quorum: facts.quorum,
-        could_act: facts.could_act,
+        could_be_quorate: facts.could_be_quorate,
     })
 }
 

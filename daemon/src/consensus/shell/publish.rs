@@ -21,24 +21,24 @@ const GOSSIP_REVISION_PER_MEMBER: Duration = Duration::from_secs(1);
 
 impl Shell {
     /// The active leader of this node's group: one heard within a lease period, or this node.
-    pub(super) fn acting(&self) -> Option<PeerId> {
+    pub(super) fn quorate(&self) -> Option<PeerId> {
         let of = self.of.borrow().clone()?;
-        if self.acts() {
+        if self.has_quorum() {
             return Some(self.me);
         }
         let heard = self.promises.heard();
         let heard = heard.borrow();
-        let heard = heard.as_ref().filter(|heard| heard.acting && heard.lineage == of && heard.is_recent());
+        let heard = heard.as_ref().filter(|heard| heard.quorate && heard.lineage == of && heard.is_recent());
         // This node's last request to itself may be older than its current leases.
         heard.map(|heard| heard.peer).filter(|peer| *peer != self.me)
     }
 
     /// Whether this node is the active leader.
-    pub(super) fn acts(&self) -> bool {
+    pub(super) fn has_quorum(&self) -> bool {
         let leading = self.leases.leading();
         let leading = leading.borrow();
         let of = self.of.borrow();
-        leading.acts && leading.of.as_ref().map(|(lineage, _)| lineage) == of.as_ref()
+        leading.has_quorum && leading.of.as_ref().map(|(lineage, _)| lineage) == of.as_ref()
     }
 
     /// The nodes that grant the leader leases, or those present while there is no leader.
@@ -55,14 +55,14 @@ impl Shell {
     }
 
     /// What this node waits for, for users; normally empty with quorum.
-    fn waits_for(&self, known: Option<&raft::Status>, count: Option<Count>, acts: bool) -> String {
+    fn waits_for(&self, known: Option<&raft::Status>, count: Option<Count>, has_quorum: bool) -> String {
         if let Some(failed) = known.and_then(|known| known.failed.as_ref()) {
             return format!("the local Raft instance failed: {failed}");
         }
         if !self.why.is_empty() {
             return self.why.clone();
         }
-        if acts {
+        if has_quorum {
             return self.caveat();
         }
         if let Some(absent) = &self.absent {
@@ -100,15 +100,15 @@ impl Shell {
             Some(own) if own.voters.contains(&me) => Part::Voter,
             _ => Part::Follower,
         };
-        let acting = self.acting();
+        let quorate = self.quorate();
         let count = self.count();
         let of = self.of.borrow().clone();
         let (there, roster) = count.map_or((0, 0), |count| (count.there, count.of));
-        let why = self.waits_for(known.as_ref(), count, acting.is_some());
+        let why = self.waits_for(known.as_ref(), count, quorate.is_some());
         let peer = |name: &String| PeerId::from_str(name).ok();
         let named = known.as_ref().and_then(|known| known.leader.as_ref()).and_then(peer);
         // After this node has stepped down, the voter that it replicates from may still name it.
-        let leader = named.filter(|leader| *leader != self.me || part == Part::Leader).or(acting);
+        let leader = named.filter(|leader| *leader != self.me || part == Part::Leader).or(quorate);
         let status = match (&of, known) {
             (Some(of), Some(known)) => ConsensusStatus {
                 group: of.group.clone(),
@@ -117,7 +117,7 @@ impl Shell {
                 leader,
                 voters: known.voters.iter().filter_map(peer).collect(),
                 part,
-                quorum: acting.is_some() && leader.is_some(),
+                quorum: quorate.is_some() && leader.is_some(),
                 there,
                 roster,
                 gathered: self.gathered,
@@ -147,10 +147,10 @@ impl Shell {
             Some(trouble) => ConsensusStatus { why: trouble.clone(), ..status },
             None => status,
         };
-        let acts = self.acts();
+        let has_quorum = self.has_quorum();
         // A leader that is about to merge starts nothing: pods of the other group's objects would briefly run twice, and the
         // long-running copies might then be deleted as surplus.
-        let acts_on = acts && self.contest.is_none();
+        let acts_on = has_quorum && self.contest.is_none();
         let lead = own.filter(|own| acts_on && own.role == Role::Leader && own.quorum).map(|own| Lead {
             group: own.group.to_string(),
             epoch: own.epoch,
@@ -173,7 +173,7 @@ impl Shell {
             members: self.roster() as u32,
             quorum: status.quorum,
             lost: self.lost(),
-            could_act: self.muster != Muster::Few,
+            could_be_quorate: self.muster != Muster::Few,
         });
         if self.status.send_if_modified(|now| std::mem::replace(now, status.clone()) != status) {
             self.active_at = Instant::now();

@@ -38,7 +38,7 @@ async fn a_connection_to_a_lost_peer_breaks() {
     let ((a, client), (b, server)) = (node(&hub, &SEED).await, node(&hub, &SEED).await);
     let _incoming = server.accept(PROTOCOL, 4).unwrap();
     let mut opened = client.open(b, PROTOCOL).await.unwrap();
-    hub.cut(a, b);
+    hub.partition(a, b);
     assert!(timeout(Duration::from_secs(30), opened.read_u8()).await.unwrap().is_err());
 }
 

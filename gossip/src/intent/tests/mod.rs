@@ -1,8 +1,8 @@
 //! What two or three sides that edit apart come to hold when they meet. Pure: prepare, frames, apply.
 
+mod committed;
 mod edits;
 mod lives;
-mod ordered;
 mod properties;
 mod secrets;
 

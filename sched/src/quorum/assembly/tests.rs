@@ -7,7 +7,7 @@ fn lineage(group: &str, epoch: u64) -> Lineage {
 }
 
 fn claim(group: &str, members: usize, part: Part) -> Claim {
-    Claim { lineage: lineage(group, 1), members, part, quorum: true, could_act: true }
+    Claim { lineage: lineage(group, 1), members, part, quorum: true, could_be_quorate: true }
 }
 
 fn seen(peer: &str, group: Option<Claim>) -> Seen {
@@ -21,7 +21,7 @@ fn mine(group: &str, members: usize) -> Mine {
         muster: Muster::Together,
         apart_for_ms: 0,
         votes: true,
-        acting: Some("a".into()),
+        quorate: Some("a".into()),
         heard: true,
         holds: true,
         without_quorum_ms: 0,
@@ -96,12 +96,12 @@ fn a_remembered_group_is_waited_for() {
     let contest = Contest { lineage: lineage("g2", 1), for_ms: 9_000 };
     let others = [seen("z", Some(claim("g2", 9, Part::Leader)))];
     let decide_after = |without_quorum_ms| {
-        let mine = Mine { acting: None, heard: false, without_quorum_ms, ..mine("g1", 3) };
+        let mine = Mine { quorate: None, heard: false, without_quorum_ms, ..mine("g1", 3) };
         decide(&Situation { contest: Some(&contest), ..situation("a", Some(&mine), &others, &rules) })
     };
     assert_eq!(decide_after(9_000), Decision::Stay);
     assert!(matches!(decide_after(10_000), Decision::Merge { .. }));
-    let alone = Mine { acting: None, heard: false, without_quorum_ms: 1_000_000, ..mine("g1", 3) };
+    let alone = Mine { quorate: None, heard: false, without_quorum_ms: 1_000_000, ..mine("g1", 3) };
     assert_eq!(
         decide(&situation("a", Some(&alone), &[], &rules)),
         Decision::Stay,
@@ -114,7 +114,7 @@ fn a_group_of_which_nothing_came_is_not_waited_for_where_another_one_can_be_foll
     let rules = AssemblyRules::default();
     let waits = Claim { quorum: false, ..claim("g2", 3, Part::Leader) };
     let decide_with = |holds, without_quorum_ms, others: &[Seen]| {
-        let mine = Mine { acting: None, heard: false, holds, without_quorum_ms, ..mine("g1", 3) };
+        let mine = Mine { quorate: None, heard: false, holds, without_quorum_ms, ..mine("g1", 3) };
         decide(&situation("a", Some(&mine), others, &rules))
     };
     let others = [
@@ -150,7 +150,7 @@ fn the_leaders_count_is_what_a_group_is_compared_by_also_by_its_followers() {
 fn a_leader_merges_before_those_who_hear_it() {
     let rules = AssemblyRules::default();
     let merges = |led_by: Option<&str>, leader: Claim, for_ms| {
-        let mine = Mine { acting: led_by.map(Into::into), votes: false, ..mine("g2", 1) };
+        let mine = Mine { quorate: led_by.map(Into::into), votes: false, ..mine("g2", 1) };
         let contest = Contest { lineage: lineage("g1", 1), for_ms };
         let others = [seen("z", Some(claim("g1", 1, Part::Leader))), seen("l", Some(leader))];
         let situation = Situation { contest: Some(&contest), ..situation("a", Some(&mine), &others, &rules) };
@@ -173,7 +173,7 @@ fn members_that_are_scattered_over_groups_that_cannot_act_gather_in_the_one_that
         muster: Muster::Scattered,
         apart_for_ms: 10_000,
         votes,
-        acting: None,
+        quorate: None,
         without_quorum_ms: 20_000,
         ..mine(group, members)
     };
@@ -202,7 +202,7 @@ fn members_that_are_scattered_over_groups_that_cannot_act_gather_in_the_one_that
     }
     let decision = decide_with(scattered("g1", 2, false), &both("g2", Part::Leader));
     assert!(matches!(decision, Decision::Merge { .. }), "nobody can lead it any more: {decision:?}");
-    let of_the_absent = [seen("e", Some(Claim { could_act: false, ..waits("g1", 9, Part::Voter) }))];
+    let of_the_absent = [seen("e", Some(Claim { could_be_quorate: false, ..waits("g1", 9, Part::Voter) }))];
     assert_eq!(
         decide_with(scattered("g2", 1, false), &of_the_absent),
         Decision::Stay,
@@ -214,9 +214,9 @@ fn members_that_are_scattered_over_groups_that_cannot_act_gather_in_the_one_that
 fn who_waits_for_a_group_that_is_not_here_goes_to_one_that_could_act_with_its_help() {
     let rules = AssemblyRules::default();
     let decide_with = |mine: Mine, others: &[Seen]| decide(&situation("a", Some(&mine), others, &rules));
-    let waits = |could_act, apart_for_ms| {
-        let mine = Mine { muster: Muster::Few, apart_for_ms, acting: None, ..mine("g1", 9) };
-        let claim = Claim { quorum: false, could_act, ..claim("g2", 2, Part::Follower) };
+    let waits = |could_be_quorate, apart_for_ms| {
+        let mine = Mine { muster: Muster::Few, apart_for_ms, quorate: None, ..mine("g1", 9) };
+        let claim = Claim { quorum: false, could_be_quorate, ..claim("g2", 2, Part::Follower) };
         decide_with(mine, &[seen("b", Some(claim))])
     };
     let went = waits(true, 10_000);
@@ -261,7 +261,7 @@ struct Node {
     starts: u64,
     mine: Option<Mine>,
     leads: bool,
-    could_act: bool,
+    could_be_quorate: bool,
     /// Who belongs, as the leader of the node's group has written it down while it acted.
     roster: BTreeSet<String>,
     contest: Option<(Lineage, u64)>,
@@ -281,7 +281,7 @@ impl Sim {
             starts: *starts,
             mine: None,
             leads: false,
-            could_act: false,
+            could_be_quorate: false,
             roster: BTreeSet::new(),
             contest: None,
             known: Vec::new(),
@@ -325,8 +325,8 @@ impl Sim {
             let followers: BTreeSet<String> = followers.map(|seen| seen.peer.clone()).collect();
             if node.leads {
                 let there = 1 + node.roster.intersection(&followers).count();
-                mine.acting = (there * 2 > node.roster.len()).then(|| node.peer.clone());
-                if mine.acting.is_some() {
+                mine.quorate = (there * 2 > node.roster.len()).then(|| node.peer.clone());
+                if mine.quorate.is_some() {
                     node.roster = followers;
                     node.roster.insert(node.peer.clone());
                 }
@@ -334,8 +334,9 @@ impl Sim {
                 let leads = |seen: &Seen| seen.group.as_ref().is_some_and(|g| g.part == Part::Leader);
                 let mut told = others.iter().zip(&rosters);
                 let leader = told.find(|(seen, _)| is_of(seen, &mine.lineage) && leads(seen));
-                let acts = leader.filter(|(seen, _)| seen.group.as_ref().is_some_and(|group| group.quorum));
-                mine.acting = acts.map(|(seen, _)| seen.peer.clone());
+                let has_quorum =
+                    leader.filter(|(seen, _)| seen.group.as_ref().is_some_and(|group| group.quorum));
+                mine.quorate = has_quorum.map(|(seen, _)| seen.peer.clone());
                 if let Some((_, roster)) = leader {
                     mine.holds = true;
                     node.roster.clone_from(roster);
@@ -345,13 +346,13 @@ impl Sim {
             mine.members = node.roster.len();
             let roster = Roster { members: node.roster.clone(), ..Roster::default() };
             let muster = Muster::of(&node.peer, &mine.lineage.group, &roster, &others);
-            node.could_act = mine.holds && muster != Muster::Few;
+            node.could_be_quorate = mine.holds && muster != Muster::Few;
             (mine.muster, mine.apart_for_ms) = match muster {
                 Muster::Together => (muster, 0),
                 Muster::Scattered | Muster::Few => (muster, mine.apart_for_ms + TICK),
             };
-            mine.heard |= mine.acting.is_some();
-            mine.without_quorum_ms = if mine.acting.is_some() { 0 } else { mine.without_quorum_ms + TICK };
+            mine.heard |= mine.quorate.is_some();
+            mine.without_quorum_ms = if mine.quorate.is_some() { 0 } else { mine.without_quorum_ms + TICK };
         }
         let base = Situation {
             me: &node.peer,
@@ -379,7 +380,7 @@ impl Sim {
             Decision::Follow { lineage, .. } | Decision::Merge { to: lineage, .. } => {
                 let members = node.roster.len();
                 let remembered =
-                    Mine { acting: None, votes: false, heard: false, holds: false, ..mine("", members) };
+                    Mine { quorate: None, votes: false, heard: false, holds: false, ..mine("", members) };
                 node.mine = Some(Mine { lineage, ..remembered });
                 node.leads = false;
             }
@@ -390,8 +391,8 @@ impl Sim {
             members: mine.members,
             part,
 
-            quorum: mine.acting.is_some(),
-            could_act: node.could_act,
+            quorum: mine.quorate.is_some(),
+            could_be_quorate: node.could_be_quorate,
         });
         node.said.push((now, said, node.roster.clone()));
     }

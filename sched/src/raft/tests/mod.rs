@@ -66,7 +66,7 @@ impl Hub {
     }
 
     /// Takes a node's cable out.
-    pub(super) fn cut(&self, peer: &str) {
+    pub(super) fn partition(&self, peer: &str) {
         self.cut.lock().unwrap().insert(peer.into());
     }
 
@@ -208,7 +208,7 @@ impl Bench {
 
     /// Stops a node's group as if it had crashed, as far as the others can tell.
     pub(super) async fn kill(&mut self, peer: &str) {
-        self.hub.cut(peer);
+        self.hub.partition(peer);
         if let Some(group) = self.hub.take(peer) {
             group.stop().await;
         }

@@ -67,8 +67,8 @@ async fn without_a_quorum_nothing_is_written_and_it_is_said_soon() {
     let mut bench = Bench::new();
     let groups = bench.cluster(&["b", "c"]).await;
     write(&groups["a"], "before").await;
-    bench.hub.cut("b");
-    bench.hub.cut("c");
+    bench.hub.partition("b");
+    bench.hub.partition("c");
     until(&groups["a"], |status| !status.quorum).await;
     let refused = groups["a"].propose(put("lost", "1")).await;
     assert_eq!(refused, Err(ProposeError::NoQuorum));
@@ -90,8 +90,8 @@ async fn without_a_quorum_nothing_is_written_and_it_is_said_soon() {
 async fn a_transaction_in_flight_when_the_quorum_goes_is_of_unknown_outcome() {
     let mut bench = Bench::new();
     let groups = bench.cluster(&["b", "c"]).await;
-    bench.hub.cut("b");
-    bench.hub.cut("c");
+    bench.hub.partition("b");
+    bench.hub.partition("c");
     // The loss has not been noticed yet, or just so.
     let answer = groups["a"].propose(put("x", "1")).await;
     assert!(matches!(answer, Err(ProposeError::Unknown(_) | ProposeError::NoQuorum)), "{answer:?}");
@@ -103,7 +103,7 @@ async fn a_voter_that_was_away_does_not_depose_the_leader() {
     let mut bench = Bench::new();
     let groups = bench.cluster(&["b", "c"]).await;
     let term = until(&groups["a"], |status| status.quorum).await.term;
-    bench.hub.cut("c");
+    bench.hub.partition("c");
     until(&groups["c"], |status| !status.quorum).await;
     // Long enough for several elections, if it held any.
     tokio::time::sleep(Duration::from_secs(3)).await;

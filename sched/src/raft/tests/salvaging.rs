@@ -9,13 +9,13 @@ async fn what_a_quorum_acknowledged_is_in_each_voters_files_and_founds_the_next_
     let mut bench = Bench::new();
     let mut groups = bench.cluster(&["b", "c"]).await;
     write(&groups["a"], "early").await;
-    bench.hub.cut("c");
+    bench.hub.partition("c");
     let mut last = Revision::default();
     for n in 0..10 {
         last = write(&groups["a"], &format!("x{n}")).await.revision;
     }
     // No moment in between: that the last one is committed, b may not know yet.
-    bench.hub.cut("b");
+    bench.hub.partition("b");
     let term = groups["a"].status().borrow().term;
     let b = groups.remove("b").unwrap();
     b.stop().await;
@@ -91,8 +91,8 @@ async fn what_a_running_voters_log_holds_beyond_its_view_counts() {
     let seen = write(&groups["a"], "seen").await;
     assert_eq!(groups["a"].has_tail(), None);
     assert_eq!(groups["a"].salvage().await.unwrap().position().revision, seen.revision);
-    bench.hub.cut("b");
-    bench.hub.cut("c");
+    bench.hub.partition("b");
+    bench.hub.partition("c");
     let answer = groups["a"].propose(put("unseen", "1")).await;
     assert!(matches!(answer, Err(ProposeError::Unknown(_))), "{answer:?}");
     let tail = groups["a"].has_tail();
@@ -130,7 +130,7 @@ async fn a_leader_behind_a_closed_gate_orders_nothing() {
     until(&group, |status| status.role == Role::Leader && status.quorum).await;
     write(&group, "open").await;
     open.store(false, Ordering::SeqCst);
-    assert_eq!(group.propose(put("closed", "1")).await, Err(ProposeError::NotActing));
+    assert_eq!(group.propose(put("closed", "1")).await, Err(ProposeError::NotQuorate));
     open.store(true, Ordering::SeqCst);
     write(&group, "again").await;
     assert!(has(&view, "open") && has(&view, "again") && !has(&view, "closed"));

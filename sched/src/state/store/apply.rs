@@ -17,7 +17,7 @@ impl Store {
     /// Applies a transaction: all of it, or, when an expectation does not hold, nothing. One that was applied before,
     /// by its id, is answered as it was then.
     pub fn apply(&mut self, txn: &Txn) -> Result<Applied, Refused> {
-        if let Some(revision) = txn.id.and_then(|id| self.ordered.get(id)) {
+        if let Some(revision) = txn.id.and_then(|id| self.recent_txns.get(id)) {
             return Ok(Applied { revision });
         }
         // Later writes of a transaction see earlier ones, so a refusal half-way must undo what came before.
@@ -38,7 +38,7 @@ impl Store {
         }
         self.trim();
         if let Some(id) = txn.id {
-            self.ordered.insert(id, self.revision);
+            self.recent_txns.insert(id, self.revision);
         }
         Ok(Applied { revision: self.revision })
     }

@@ -15,7 +15,8 @@ pub(crate) struct Loaded {
     #[serde(deserialize_with = "objects")]
     objects: Store,
     adopted: Vec<(Key, Heads)>,
-    ordered: Vec<(TxnId, Revision)>,
+    #[serde(rename = "ordered")]
+    recent_txns: Vec<(TxnId, Revision)>,
     #[serde(default)]
     term: u64,
     #[serde(default)]
@@ -46,10 +47,16 @@ fn objects<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Store, D::Error
 
 impl Loaded {
     pub(crate) fn into_store(self) -> Store {
-        let Self { revision, objects, adopted, ordered, term, gaps } = self;
+        let Self { revision, objects, adopted, recent_txns, term, gaps } = self;
         let Store { history, .. } = Store::starting_at(revision);
-        let mut store =
-            Store { revision, history, term, gaps, ordered: ordered.into_iter().collect(), ..objects };
+        let mut store = Store {
+            revision,
+            history,
+            term,
+            gaps,
+            recent_txns: recent_txns.into_iter().collect(),
+            ..objects
+        };
         store.adopt(adopted.into_iter().map(|(key, heads)| (key, Arc::new(heads))).collect());
         store
     }
@@ -62,9 +69,9 @@ impl Store {
 
     /// A store with the snapshot's content, and without history or lineage.
     pub fn from_snapshot(snapshot: super::Snapshot) -> Self {
-        let super::Snapshot { revision, objects: listed, adopted, ordered, term, gaps } = snapshot;
+        let super::Snapshot { revision, objects: listed, adopted, recent_txns, term, gaps } = snapshot;
         let mut objects = Self::default();
         listed.into_iter().for_each(|object| objects.load(object));
-        Loaded { revision, objects, adopted, ordered, term, gaps }.into_store()
+        Loaded { revision, objects, adopted, recent_txns, term, gaps }.into_store()
     }
 }

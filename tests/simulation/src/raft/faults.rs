@@ -202,7 +202,7 @@ fn later(world: &Arc<World>, after: Duration, then: impl FnOnce(&World) + Send +
 }
 
 fn cut_for(world: &Arc<World>, links: Vec<(usize, usize)>, lasts: Duration) {
-    world.wires.bug(|network| links.iter().for_each(|(from, to)| network.cut(*from, *to)));
+    world.wires.bug(|network| links.iter().for_each(|(from, to)| network.partition(*from, *to)));
     later(world, lasts, move |world| {
         world.wires.bug(|network| links.iter().for_each(|(from, to)| network.mend(*from, *to)));
     });

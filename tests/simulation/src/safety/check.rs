@@ -137,13 +137,13 @@ impl World<'_> {
 
     /// Who acts, but for those whom a group evicted that acts and is no smaller: others refuse them.
     pub(crate) fn leaders(&self) -> Vec<usize> {
-        let acts = |node: &usize| self.machines[*node].acts() && self.acts(*node);
-        let acting: Vec<usize> = (0..self.plan.nodes).filter(acts).collect();
+        let has_quorum = |node: &usize| self.machines[*node].has_quorum() && self.has_quorum(*node);
+        let quorate: Vec<usize> = (0..self.plan.nodes).filter(has_quorum).collect();
         let size = |node| self.roster_of(node).map_or(0, |roster| roster.members.len());
         let gives_way =
             |node, other| self.evicts(other, node) && !(self.evicts(node, other) && size(node) > size(other));
-        let counts = |node: &usize| !acting.iter().any(|other| gives_way(*node, *other));
-        acting.iter().copied().filter(counts).collect()
+        let counts = |node: &usize| !quorate.iter().any(|other| gives_way(*node, *other));
+        quorate.iter().copied().filter(counts).collect()
     }
 
     /// Whether this node was evicted by a group that acts.
@@ -162,10 +162,10 @@ impl World<'_> {
 
     /// Whether exactly one group acts, and every node that is up follows it and has what it had a moment ago.
     pub(crate) fn is_one(&self) -> Result<(), String> {
-        let up: Vec<usize> = (0..self.plan.nodes).filter(|node| self.machines[*node].acts()).collect();
-        let acting = self.leaders();
-        let [leader] = acting[..] else {
-            let names: Vec<String> = acting.iter().map(|node| name(*node)).collect();
+        let up: Vec<usize> = (0..self.plan.nodes).filter(|node| self.machines[*node].has_quorum()).collect();
+        let quorate = self.leaders();
+        let [leader] = quorate[..] else {
+            let names: Vec<String> = quorate.iter().map(|node| name(*node)).collect();
             return Err(format!("these act: {names:?}"));
         };
         let Some(process) = &self.machines[leader].process else { return Err("it ended".into()) };
@@ -194,7 +194,7 @@ impl World<'_> {
                     process.of
                 ));
             }
-            if self.acting(node).is_none() {
+            if self.quorate(node).is_none() {
                 return Err(format!("{} hears of no leader that acts", name(node)));
             }
             let Some(theirs) = other.view else { return Err(format!("{} sees nothing", name(node))) };
@@ -225,18 +225,18 @@ impl World<'_> {
     ///
     /// # Errors
     /// What the group that is nearest to it lacks.
-    pub(crate) fn could_act(&self) -> Result<(), &'static str> {
+    pub(crate) fn could_be_quorate(&self) -> Result<(), &'static str> {
         let of = |node: usize| self.machines[node].process.as_ref().and_then(|process| process.of.as_ref());
         // What those alone are of who were evicted by others is nobody's concern.
         let stays = |node: &usize| !(0..self.plan.nodes).any(|other| self.evicts(other, *node));
         let groups: BTreeSet<&String> =
             (0..self.plan.nodes).filter(stays).filter_map(of).map(|of| &of.group).collect();
-        let all = groups.into_iter().map(|group| self.group_could_act(group));
+        let all = groups.into_iter().map(|group| self.group_could_be_quorate(group));
         let nearness = |could: &Result<(), Lack>| could.err().map_or(u8::MAX, |lack| lack as u8);
         all.max_by_key(nearness).unwrap_or(Err(Lack::Group)).map_err(Lack::text)
     }
 
-    fn group_could_act(&self, group: &str) -> Result<(), Lack> {
+    fn group_could_be_quorate(&self, group: &str) -> Result<(), Lack> {
         let of = |node: usize| self.machines[node].process.as_ref().and_then(|process| process.of.as_ref());
         let running = (0..self.plan.nodes)
             .filter_map(|node| Some((node, &self.machines[node], self.machines[node].process.as_ref()?)));

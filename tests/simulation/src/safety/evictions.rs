@@ -19,8 +19,8 @@ impl World<'_> {
             return;
         }
         let now_ms = self.ms(node);
-        let acting = self.acting(node).filter(|_| of == lineage);
-        let (Some(leader), true) = (acting, now_ms >= self.process(node).next.eviction_ms) else { return };
+        let quorate = self.quorate(node).filter(|_| of == lineage);
+        let (Some(leader), true) = (quorate, now_ms >= self.process(node).next.eviction_ms) else { return };
         let evicted = &self.machines[node].disk.evicted;
         let Some(missing) = evicted.iter().find(|peer| !roster.evicted.contains_key(*peer)).cloned() else {
             return;
@@ -34,7 +34,7 @@ impl World<'_> {
 
     /// Whoever leads evicts a peer whose vote can be spared.
     pub(crate) fn order_eviction(&mut self, node: usize, peer: &str) {
-        if !self.acts(node) || self.has_open_roster(node) || !self.can_spare(node, index(peer)) {
+        if !self.has_quorum(node) || self.has_open_roster(node) || !self.can_spare(node, index(peer)) {
             return;
         }
         let Some(view) = self.process(node).view else { return };

@@ -72,7 +72,7 @@ impl World<'_> {
             }
             return;
         }
-        if self.acting(node).is_some() {
+        if self.quorate(node).is_some() {
             let process = self.process(node);
             process.corrected.clear();
             process.attempts = Attempts::default();
@@ -258,7 +258,7 @@ impl World<'_> {
     /// A round of asking is over.
     fn weigh(&mut self, node: usize) {
         let Some(done) = self.process(node).campaign.take() else { return };
-        if self.acting(node).is_some() || !done.tally.is_won(&done.roster) {
+        if self.quorate(node).is_some() || !done.tally.is_won(&done.roster) {
             return;
         }
         if done.pledging {

@@ -26,8 +26,8 @@ impl World<'_> {
             Message::Served { view, lineage, leader, voters } => {
                 self.on_served(node, view, lineage, leader, voters);
             }
-            Message::Lease { lineage, term, acting, holds, asked_ms } => {
-                self.on_lease(from, node, (lineage, term), (acting, holds), asked_ms);
+            Message::Lease { lineage, term, quorate, holds, asked_ms } => {
+                self.on_lease(from, node, (lineage, term), (quorate, holds), asked_ms);
             }
             Message::Leased { lineage, term, asked_ms, noted } => {
                 self.on_leased(from, node, (lineage, term), asked_ms, noted);
@@ -87,17 +87,17 @@ impl World<'_> {
             _ => Place::Follower,
         };
         let position = of.as_ref().map(|of| self.position_in(&of.group, process.view)).unwrap_or_default();
-        let acting = self.acting(node);
+        let quorate = self.quorate(node);
         let counted = self.known_status(node).1.is_some_and(|voters| voters.names(node));
         Facts {
             position,
             role,
             members: self.count_members(node),
-            acting: acting.is_some(),
+            quorate: quorate.is_some(),
             started_ms: process.started_ms,
             leaving: process.leaving_since_ms.is_some(),
             lost: counted && of.as_ref().is_some_and(|of| machine.disk.gave_up.contains(&**of)),
-            could_act: process.muster != Muster::Few,
+            could_be_quorate: process.muster != Muster::Few,
             of,
         }
     }

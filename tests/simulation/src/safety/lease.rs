@@ -59,7 +59,7 @@ impl World<'_> {
         let lead = &mut self.process(node).lead;
         let counted = counted(&roster.0, mutation, |peer| lead.leases.holds(peer, now_ms));
         let until_ms = match lead.leases.standing(&counted, now_ms) {
-            Standing::Acts { until_ms } => Some(until_ms),
+            Standing::Quorate { until_ms } => Some(until_ms),
             Standing::Waits(_) => None,
         };
         lead.roster = roster;
@@ -75,7 +75,7 @@ impl World<'_> {
             && process.lead.of == self.lead_of(node)
     }
 
-    pub(crate) fn acts(&self, node: usize) -> bool {
+    pub(crate) fn has_quorum(&self, node: usize) -> bool {
         let process = self.machines[node].process.as_ref();
         let of = process.and_then(|process| process.of.as_ref());
         let leads = process.and_then(|process| process.lead.of.as_ref()).map(|(lineage, _)| lineage);
@@ -83,15 +83,15 @@ impl World<'_> {
     }
 
     /// The leader that acts for this node's group, if one was heard within a lease or is this node itself.
-    pub(crate) fn acting(&self, node: usize) -> Option<usize> {
-        if self.acts(node) {
+    pub(crate) fn quorate(&self, node: usize) -> Option<usize> {
+        if self.has_quorum(node) {
             return Some(node);
         }
         let process = self.machines[node].process.as_ref()?;
         let heard = process
             .heard
             .as_ref()
-            .filter(|heard| heard.acting && Some(&heard.lineage) == process.of.as_ref());
+            .filter(|heard| heard.quorate && Some(&heard.lineage) == process.of.as_ref());
         let now_ms = self.ms(node);
         let heard = heard.filter(|heard| now_ms.saturating_sub(heard.at_ms) < LEASE_MS);
         heard.map(|heard| heard.peer).filter(|peer| *peer != node)
@@ -99,7 +99,7 @@ impl World<'_> {
 
     fn ask_all(&mut self, node: usize) {
         let Some((lineage, term)) = self.process(node).lead.of.clone() else { return };
-        let acting = self.gate_is_open(node);
+        let quorate = self.gate_is_open(node);
         let asked_ms = self.ms(node);
         let roster = self.process(node).lead.roster.0.clone();
         for peer in 0..self.plan.nodes {
@@ -110,7 +110,7 @@ impl World<'_> {
                 let name = super::world::name(peer);
                 let holds = self.process(node).lead.leases.holds(&name, asked_ms);
                 let lineage = lineage.clone();
-                self.send(node, peer, Message::Lease { lineage, term, acting, holds, asked_ms });
+                self.send(node, peer, Message::Lease { lineage, term, quorate, holds, asked_ms });
             }
         }
     }
@@ -120,7 +120,7 @@ impl World<'_> {
         from: usize,
         node: usize,
         (lineage, term): (Rc<Lineage>, u64),
-        (acting, holds): (bool, bool),
+        (quorate, holds): (bool, bool),
         asked_ms: u64,
     ) {
         let refused =
@@ -133,7 +133,7 @@ impl World<'_> {
             }
             let heard = self.process(node).heard.as_ref();
             if heard.is_none_or(|last| last.lineage != lineage || last.term <= term) {
-                let heard = Heard { lineage: lineage.clone(), peer: from, term, acting, at_ms: now_ms };
+                let heard = Heard { lineage: lineage.clone(), peer: from, term, quorate, at_ms: now_ms };
                 self.process(node).heard = Some(heard);
             }
         }
@@ -163,7 +163,7 @@ impl World<'_> {
         process.given_ms = now_ms;
         let noted = Ok(process.grants.record().roster);
         self.keep_word(node);
-        if acting && holds {
+        if quorate && holds {
             self.work_led(node);
         }
         self.send_synced(node, from, Message::Leased { lineage, term, asked_ms, noted });
@@ -212,7 +212,8 @@ impl World<'_> {
     /// The next step of the roster towards who belongs, as `consensus::roster::step` has it.
     fn tend_roster(&mut self, node: usize) {
         let now_ms = self.ms(node);
-        if !self.acts(node) || now_ms < self.process(node).next.roster_ms || self.has_open_roster(node) {
+        if !self.has_quorum(node) || now_ms < self.process(node).next.roster_ms || self.has_open_roster(node)
+        {
             return;
         }
         let (roster, revision) = self.process(node).lead.roster.clone();
@@ -276,11 +277,11 @@ impl World<'_> {
 
     fn resign_if_forlorn(&mut self, node: usize) {
         let now_ms = self.ms(node);
-        let acts = self.acts(node);
+        let has_quorum = self.has_quorum(node);
         let roster = self.process(node).lead.roster.0.clone();
         let lives = roster.has_majority(|peer| index(peer) == node || self.is_alive(node, index(peer)));
         let lead = &mut self.process(node).lead;
-        if acts || !lives {
+        if has_quorum || !lives {
             lead.waits_since_ms = None;
         } else if now_ms - *lead.waits_since_ms.get_or_insert(now_ms) >= RESIGN_AFTER_MS {
             lead.waits_since_ms = None;

@@ -51,7 +51,7 @@ pub(crate) enum Message {
     Lease {
         lineage: Rc<Lineage>,
         term: u64,
-        acting: bool,
+        quorate: bool,
         /// The receiver stands behind the sender, as far as that knows.
         holds: bool,
         asked_ms: u64,

@@ -124,7 +124,7 @@ pub struct Stats {
     /// Elections that a node won.
     pub elections: u64,
     /// Log entries that leaders with quorum appended.
-    pub ordered: u64,
+    pub committed: u64,
     /// Checks that a leader which claims quorum has a majority behind it.
     pub checked: u64,
     /// Changes of the voter set that leaders began.

@@ -65,7 +65,7 @@ impl World<'_> {
     }
 
     fn cut_for(&mut self, links: Vec<(usize, usize)>, lasts: u64) {
-        links.iter().for_each(|(from, to)| self.network.cut(*from, *to));
+        links.iter().for_each(|(from, to)| self.network.partition(*from, *to));
         self.queue.after(lasts, Event::Mend(links));
     }
 
@@ -76,7 +76,7 @@ impl World<'_> {
         for (from, to) in &links {
             match cut {
                 true => self.network.mend(*from, *to),
-                false => self.network.cut(*from, *to),
+                false => self.network.partition(*from, *to),
             }
         }
         // Never left out of reach.
@@ -98,7 +98,7 @@ impl World<'_> {
 
     fn suspend(&mut self, node: usize, lasts: u64) {
         let machine = &mut self.machines[node];
-        if machine.acts() {
+        if machine.has_quorum() {
             machine.asleep = true;
             let incarnation = machine.incarnation;
             self.note(node, || "falls asleep".into());
@@ -110,8 +110,8 @@ impl World<'_> {
     fn evict(&mut self, evicted: usize) {
         let leader = (0..self.plan.nodes).find(|node| {
             *node != evicted
-                && self.machines[*node].acts()
-                && self.acts(*node)
+                && self.machines[*node].has_quorum()
+                && self.has_quorum(*node)
                 && !self.has_open_roster(*node)
                 && self.can_spare(*node, evicted)
         });

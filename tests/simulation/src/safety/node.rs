@@ -82,7 +82,7 @@ pub(crate) struct Heard {
     pub(crate) lineage: Rc<Lineage>,
     pub(crate) peer: usize,
     pub term: u64,
-    pub(crate) acting: bool,
+    pub(crate) quorate: bool,
     pub(crate) at_ms: u64,
 }
 
@@ -101,11 +101,11 @@ pub(crate) struct Facts {
     pub position: Position,
     pub role: Place,
     pub members: usize,
-    pub acting: bool,
+    pub quorate: bool,
     pub started_ms: u64,
     pub leaving: bool,
     pub lost: bool,
-    pub could_act: bool,
+    pub could_be_quorate: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -204,7 +204,7 @@ pub(crate) struct Machine {
 
 impl Machine {
     /// Whether it runs now.
-    pub(crate) fn acts(&self) -> bool {
+    pub(crate) fn has_quorum(&self) -> bool {
         self.process.is_some() && !self.asleep
     }
 }

@@ -51,19 +51,19 @@ impl World<'_> {
     /// A leader that may act orders something.
     pub(crate) fn order(&mut self, node: usize, what: Content) {
         self.check_lead(node);
-        self.stats.ordered += 1;
+        self.stats.committed += 1;
         self.append(node, what);
     }
 
     fn tick_shell(&mut self, node: usize) {
         let now_ms = self.ms(node);
         let live: BTreeSet<usize> = (0..self.plan.nodes).filter(|peer| self.is_alive(node, *peer)).collect();
-        let acting = self.acting(node).is_some();
+        let quorate = self.quorate(node).is_some();
         let process = self.process(node);
         if live != process.live {
             (process.live, process.live_since_ms) = (live, now_ms);
         }
-        if acting {
+        if quorate {
             process.confirmed = true;
             process.without_quorum_since_ms = now_ms;
         }
@@ -76,7 +76,7 @@ impl World<'_> {
         self.tend_founding(node);
         self.keep_following(node);
         self.drop_unnamed_instance(node);
-        if self.acts(node) {
+        if self.has_quorum(node) {
             self.tend_voters(node);
         }
         if now_ms.saturating_sub(self.process(node).saved_ms) >= SAVE_EVERY_MS && self.part(node).is_none() {
@@ -111,14 +111,14 @@ impl World<'_> {
                         Place::Voter => assembly::Part::Voter,
                         Place::Follower | Place::None => assembly::Part::Follower,
                     },
-                    quorum: facts.acting,
-                    could_act: facts.could_act,
+                    quorum: facts.quorate,
+                    could_be_quorate: facts.could_be_quorate,
                 });
                 let (alive, connected) = (self.is_alive(node, peer), self.is_connected(node, peer));
                 Some(Seen { peer: super::world::name(peer), alive, connected, group: claim })
             })
             .collect();
-        let acting = self.acting(node).map(super::world::name);
+        let quorate = self.quorate(node).map(super::world::name);
         let members = self.count_members(node);
         let muster = self.muster(node, &others);
         let part = self.part(node);
@@ -136,7 +136,7 @@ impl World<'_> {
             muster,
             apart_for_ms: process.apart_since_ms.map_or(0, |since| now_ms.saturating_sub(since)),
             votes,
-            acting,
+            quorate,
             heard: process.confirmed,
             holds,
             without_quorum_ms: now_ms.saturating_sub(process.without_quorum_since_ms),
@@ -340,7 +340,7 @@ impl World<'_> {
         let best = sources.filter_map(|peer| {
             let facts = self.facts_of(node, peer)?;
             let serves = facts.role >= Place::Voter && facts.of.as_ref() == Some(&of);
-            serves.then_some((facts.acting, facts.role, facts.position.revision, peer))
+            serves.then_some((facts.quorate, facts.role, facts.position.revision, peer))
         });
         let best = best.max().map(|(.., peer)| peer);
         let told_by = self.process(node).told_by;

@@ -178,7 +178,7 @@ impl<'a> World<'a> {
         match event {
             Event::Tick { node, incarnation } => {
                 let machine = &self.machines[node];
-                if machine.incarnation == incarnation && machine.acts() {
+                if machine.incarnation == incarnation && machine.has_quorum() {
                     match self.stall_left(node) {
                         Some(_) => self.gossip(node),
                         None => self.tick(node),
@@ -471,7 +471,7 @@ impl<'a> World<'a> {
                         self.done = true;
                         return;
                     }
-                    if let Err(reason) = self.could_act() {
+                    if let Err(reason) = self.could_be_quorate() {
                         *self.stats.needs_people.entry(reason).or_default() += 1;
                         self.done = true;
                         return;

@@ -7,7 +7,7 @@ use crate::safety::MS;
 use crate::safety::world::{World, name};
 use gaggle_agent::engine::{Image, RunState};
 use gaggle_agent::hold::{Heard, May, slept};
-use gaggle_agent::identity::{Attempt, Observed, PodId, Role, attempt_of};
+use gaggle_agent::identity::{FencingToken, Observed, PodId, Role, fencing_token_of};
 use gaggle_agent::offer::{self, OWNER_APPEARS_WITHIN, Offer};
 use gaggle_agent::planner::{self, Action, ImageIndex, Input, Memory};
 use gaggle_agent::spec::{Context, Desktop};
@@ -33,7 +33,7 @@ static IMAGES: LazyLock<ImageIndex> = LazyLock::new(|| {
 struct Entry {
     id: PodId,
     wanted: Option<(Arc<Object>, Arc<Pod>)>,
-    attempt: Attempt,
+    fencing_token: FencingToken,
     memory: Memory,
     busy: bool,
     wake_at: Option<Timestamp>,
@@ -103,7 +103,7 @@ impl Entry {
         Self {
             id,
             wanted: None,
-            attempt: Attempt::default(),
+            fencing_token: FencingToken::default(),
             memory: Memory::new(now),
             busy: false,
             wake_at: None,
@@ -154,7 +154,7 @@ impl World<'_> {
             let uid = container.pod.uid.clone();
             let entry = life.agent.entries.entry(uid.clone());
             let entry = entry.or_insert_with(|| Entry::new(container.pod.clone(), now));
-            entry.attempt = entry.attempt.max(container.attempt);
+            entry.fencing_token = entry.fencing_token.max(container.fencing_token);
             life.agent.dirty.insert(uid);
         }
     }
@@ -225,15 +225,15 @@ impl World<'_> {
             let id = PodId::of(&pod);
             present.insert(id.uid.clone());
             let entry = agent.entries.entry(id.uid.clone()).or_insert_with(|| Entry::new(id.clone(), now));
-            let attempt = attempt_of(&pod);
-            if attempt < entry.attempt && !any_attempt {
+            let fencing_token = fencing_token_of(&pod);
+            if fencing_token < entry.fencing_token && !any_attempt {
                 continue;
             }
             let same = entry.wanted.as_ref().is_some_and(|(known, _)| known.revision() == object.revision());
             entry.of_group.clone_from(&group);
             entry.offered = None;
             if !same {
-                entry.attempt = attempt;
+                entry.fencing_token = fencing_token;
                 entry.wanted = Some((object, pod));
                 agent.dirty.insert(id.uid);
             }
@@ -338,7 +338,7 @@ impl World<'_> {
         let Some(entry) = self.work.life(node).agent.entries.get(uid) else { return };
         match &entry.wanted {
             Some((_, pod)) => {
-                let older = attempt_of(pod) < entry.attempt;
+                let older = fencing_token_of(pod) < entry.fencing_token;
                 match older {
                     true => self.settle_held(node, uid),
                     false => self.settle_pod(node, uid),

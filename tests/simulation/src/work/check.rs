@@ -46,7 +46,7 @@ impl World<'_> {
         let lives = self.work.desks.iter().enumerate();
         lives.filter_map(|(node, desk)| Some((node, desk.life.as_deref()?))).filter(|(node, _)| {
             let sees = self.machines[*node].process.as_ref().is_some_and(|process| process.view.is_some());
-            self.machines[*node].acts() && sees && !self.is_evicted(*node)
+            self.machines[*node].has_quorum() && sees && !self.is_evicted(*node)
         })
     }
 
@@ -141,7 +141,7 @@ impl World<'_> {
         // Documents stay on the disk of who leaves; its log and its view do not.
         let gone = |op: &Op| {
             op.holders.iter().all(|(node, forgot)| {
-                let forgot = op.outcome == Outcome::Ordered && self.work.desks[*node].forgot != *forgot;
+                let forgot = op.outcome == Outcome::Committed && self.work.desks[*node].forgot != *forgot;
                 self.machines[*node].gone || self.is_evicted(*node) || forgot
             })
         };

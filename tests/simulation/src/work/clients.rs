@@ -51,7 +51,7 @@ impl World<'_> {
         let wait = self.work.random().within(every / 4, every * 7 / 4);
         self.later(wait, Later::Writes);
         let node = self.work.random().below(self.plan.nodes);
-        if self.machines[node].acts() && self.work.desks[node].life.is_some() {
+        if self.machines[node].has_quorum() && self.work.desks[node].life.is_some() {
             self.ask(node);
         }
     }
@@ -127,7 +127,7 @@ impl World<'_> {
 
     pub(crate) fn tick_requests(&mut self, node: usize) {
         let now_ms = self.ms(node);
-        if self.acting(node).is_some() && self.known_status(node).0.or(self.acting(node)).is_some() {
+        if self.quorate(node).is_some() && self.known_status(node).0.or(self.quorate(node)).is_some() {
             self.work.life(node).quorum_until_ms = now_ms + QUORUM_PATIENCE_MS;
         }
         let waiting = std::mem::take(&mut self.work.life(node).requests);
@@ -174,7 +174,7 @@ impl World<'_> {
         };
         let desired = object.as_ref().map(request_of);
         if !quorum {
-            return self.keep_unordered(node, request, base, desired);
+            return self.keep_uncommitted(node, request, base, desired);
         }
         let Some(adopted) = self.prepare(node, &request, &Wanted::Whole(desired)) else {
             return self.end_request(node, request.op, Outcome::Failed);
@@ -211,7 +211,13 @@ impl World<'_> {
     }
 
     /// Where nobody orders the write, it goes into this desktop's documents.
-    fn keep_unordered(&mut self, node: usize, request: Request, base: Option<Value>, desired: Option<Value>) {
+    fn keep_uncommitted(
+        &mut self,
+        node: usize,
+        request: Request,
+        base: Option<Value>,
+        desired: Option<Value>,
+    ) {
         let wanted = match (base.as_ref().map(request_of), desired) {
             (Some(before), Some(after)) => Wanted::Edit { before, after },
             (None, Some(made)) => Wanted::Made(made),
@@ -253,7 +259,7 @@ impl World<'_> {
         let mut request = requests.remove(at);
         request.lost |= lost;
         match result {
-            Ok(Ok(_)) => self.end_request(node, op, Outcome::Ordered),
+            Ok(Ok(_)) => self.end_request(node, op, Outcome::Committed),
             Ok(Err(Refused::Conflict { .. })) if request.tries < TRIES && request.made.is_none() => {
                 request.stage = Stage::CatchingUp;
                 request.until_ms = self.ms(node) + CATCH_UP_MS;
@@ -278,7 +284,7 @@ impl World<'_> {
                     _ => return self.end_request(node, op, Outcome::Failed),
                 };
                 let base = base.filter(|_| request.made.is_none());
-                self.keep_unordered(node, request, base, object.as_ref().map(request_of));
+                self.keep_uncommitted(node, request, base, object.as_ref().map(request_of));
             }
         }
     }
@@ -286,7 +292,7 @@ impl World<'_> {
     fn end_request(&mut self, node: usize, op: usize, outcome: Outcome) {
         self.note(node, || format!("has answered w{op}: {outcome:?}"));
         match outcome {
-            Outcome::Ordered => self.stats.acknowledged += 1,
+            Outcome::Committed => self.stats.acknowledged += 1,
             Outcome::Kept => self.stats.kept += 1,
             Outcome::Open | Outcome::Failed | Outcome::Unknown => {}
         }

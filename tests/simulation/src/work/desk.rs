@@ -49,7 +49,7 @@ pub(crate) struct Desk {
 pub(crate) struct Life {
     pub store: Store,
     /// The store's ids of transactions are those of its whole lineage.
-    pub knows_ordered: bool,
+    pub knows_committed: bool,
     pub documents_seen: Seen,
     /// Grows with every change of a document.
     pub documents_changed: u64,
@@ -69,7 +69,7 @@ impl Life {
         Self {
             watch: watch::Watch::new(&store),
             store,
-            knows_ordered: true,
+            knows_committed: true,
             documents_seen: Seen { revision: Default::default(), ..seen },
             documents_changed: 0,
             exchange_ms: 0,

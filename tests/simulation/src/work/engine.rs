@@ -5,7 +5,7 @@ use super::objects;
 use crate::safety::MS;
 use crate::safety::world::{World, name};
 use gaggle_agent::engine::{ContainerSpec, Exit, Found, RunState};
-use gaggle_agent::identity::{Attempt, Observed, Owner, PodId, Role};
+use gaggle_agent::identity::{FencingToken, Observed, Owner, PodId, Role};
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub(crate) struct Engine {
     pub containers: BTreeMap<String, Observed>,
     made: u64,
     /// The newest binding by which each pod's containers were started here.
-    pub obeyed: BTreeMap<String, Attempt>,
+    pub obeyed: BTreeMap<String, FencingToken>,
 }
 
 pub(crate) fn owner(node: usize) -> Owner {
@@ -70,14 +70,14 @@ impl World<'_> {
             container.ips = vec![format!("172.17.{}.2", node % 250)];
             return;
         }
-        let (pod, single, attempt) = (container.pod.clone(), container.single, container.attempt);
+        let (pod, single, fencing_token) = (container.pod.clone(), container.single, container.fencing_token);
         self.stats.started += 1;
-        self.note(node, || format!("runs {} by binding {attempt}", pod.name));
+        self.note(node, || format!("runs {} by binding {fencing_token}", pod.name));
         let obeyed = self.work.desks[node].engine.obeyed.entry(pod.uid.clone()).or_default();
         let newest = *obeyed;
-        *obeyed = newest.max(attempt);
-        if attempt < newest {
-            let what = format!("{} runs {} by {attempt} after {newest}", name(node), pod.name);
+        *obeyed = newest.max(fencing_token);
+        if fencing_token < newest {
+            let what = format!("{} runs {} by {fencing_token} after {newest}", name(node), pod.name);
             self.violated("an agent obeys no older binding", what);
         }
         if single {

@@ -37,10 +37,10 @@ pub(crate) struct Duties {
     /// What is in the log and not committed.
     pub ordering: BTreeMap<Id, Vec<Waiter>>,
     incoming: Vec<(Txn, Waiter)>,
-    acting: Option<Acting>,
+    leading: Option<Leading>,
 }
 
-struct Acting {
+struct Leading {
     turn: Turn,
     began_ms: u64,
     stage: Stage,
@@ -81,8 +81,8 @@ impl World<'_> {
             let kept = duties.filter(|duties| same_term(duties, self));
             self.work.life(node).duties = kept;
         }
-        if !self.acts(node) {
-            return self.stop_acting(node);
+        if !self.has_quorum(node) {
+            return self.lose_quorum(node);
         }
         let Some(of) = self.process(node).lead.of.clone() else { return };
         let now_ms = self.ms(node);
@@ -91,11 +91,11 @@ impl World<'_> {
             of: of.clone(),
             ordering: BTreeMap::new(),
             incoming: Vec::new(),
-            acting: None,
+            leading: None,
         });
-        if duties.acting.is_none() {
+        if duties.leading.is_none() {
             let lead = Lead { group: of.0.group.clone(), epoch: of.0.epoch, term: of.1 };
-            duties.acting = Some(Acting {
+            duties.leading = Some(Leading {
                 turn: Turn::new(&life.store, &lead, &Settings::default()),
                 began_ms: now_ms,
                 stage: Stage::First,
@@ -114,9 +114,9 @@ impl World<'_> {
         self.order_batch(node);
     }
 
-    fn stop_acting(&mut self, node: usize) {
+    fn lose_quorum(&mut self, node: usize) {
         let Some(duties) = &mut self.work.life(node).duties else { return };
-        duties.acting = None;
+        duties.leading = None;
         for (_, waiter) in std::mem::take(&mut duties.incoming) {
             if let Waiter::Peer { from, number } = waiter {
                 self.answer(node, from, number, super::propose::Answer::NotLeader);
@@ -124,16 +124,16 @@ impl World<'_> {
         }
     }
 
-    fn acting_now(&mut self, node: usize) -> Option<(&mut Acting, &mut Vec<(Txn, Waiter)>)> {
+    fn quorate_now(&mut self, node: usize) -> Option<(&mut Leading, &mut Vec<(Txn, Waiter)>)> {
         let duties = self.work.life(node).duties.as_mut()?;
-        Some((duties.acting.as_mut()?, &mut duties.incoming))
+        Some((duties.leading.as_mut()?, &mut duties.incoming))
     }
 
     /// Takes a transaction to be ordered; `false` if this node does not act.
     pub(crate) fn take_transaction(&mut self, node: usize, txn: Txn, waiter: Waiter) -> bool {
-        let acts = self.acts(node);
-        match self.acting_now(node) {
-            Some((_, incoming)) if acts => {
+        let has_quorum = self.has_quorum(node);
+        match self.quorate_now(node) {
+            Some((_, incoming)) if has_quorum => {
                 incoming.push((txn, waiter));
                 true
             }
@@ -167,15 +167,17 @@ impl World<'_> {
             };
             let life = self.work.life(node);
             let store = &life.store;
-            let Some(acting) = life.duties.as_mut().and_then(|duties| duties.acting.as_mut()) else { return };
-            if !acting.plans.is_empty() {
+            let Some(leading) = life.duties.as_mut().and_then(|duties| duties.leading.as_mut()) else {
+                return;
+            };
+            if !leading.plans.is_empty() {
                 return;
             }
-            let now = Duration::from_millis(now_ms - acting.began_ms);
-            let planned = match acting.stage {
+            let now = Duration::from_millis(now_ms - leading.began_ms);
+            let planned = match leading.stage {
                 Stage::First => {
-                    acting.turn.start_over(store, now);
-                    acting.stage = Stage::Nodes;
+                    leading.turn.start_over(store, now);
+                    leading.stage = Stage::Nodes;
                     let proposal = Proposal {
                         origin: Origin::Nodes,
                         txns: vec![Txn::default()],
@@ -185,21 +187,21 @@ impl World<'_> {
                     Planned { proposals: vec![proposal], notes: Vec::new() }
                 }
                 Stage::Nodes => {
-                    acting.stage = Stage::Keys;
-                    acting.turn.take_changes(store, now);
-                    match acting.turn.nodes_are_due(now) {
-                        true => acting.turn.nodes(store, &reports, &NodeConfig::default(), &time, now),
+                    leading.stage = Stage::Keys;
+                    leading.turn.take_changes(store, now);
+                    match leading.turn.nodes_are_due(now) {
+                        true => leading.turn.nodes(store, &reports, &NodeConfig::default(), &time, now),
                         false => Planned::default(),
                     }
                 }
                 Stage::Keys => {
-                    acting.stage = Stage::Placement;
-                    acting.turn.reconcile(store, &time, now)
+                    leading.stage = Stage::Placement;
+                    leading.turn.reconcile(store, &time, now)
                 }
                 Stage::Placement => {
-                    acting.stage = Stage::Nodes;
-                    match acting.turn.placement_is_due(now) {
-                        true => acting.turn.place(store, &BTreeMap::new(), &time, now),
+                    leading.stage = Stage::Nodes;
+                    match leading.turn.placement_is_due(now) {
+                        true => leading.turn.place(store, &BTreeMap::new(), &time, now),
                         false => Planned::default(),
                     }
                 }
@@ -210,10 +212,10 @@ impl World<'_> {
 
     fn nodes_are_due(&self, node: usize, now_ms: u64) -> bool {
         let life = self.work.desks[node].life.as_ref();
-        let acting = life.and_then(|life| life.duties.as_ref()?.acting.as_ref());
-        acting.is_some_and(|acting| {
-            let now = Duration::from_millis(now_ms - acting.began_ms);
-            acting.plans.is_empty() && acting.stage == Stage::Nodes && acting.turn.nodes_are_due(now)
+        let leading = life.and_then(|life| life.duties.as_ref()?.leading.as_ref());
+        leading.is_some_and(|leading| {
+            let now = Duration::from_millis(now_ms - leading.began_ms);
+            leading.plans.is_empty() && leading.stage == Stage::Nodes && leading.turn.nodes_are_due(now)
         })
     }
 
@@ -235,8 +237,8 @@ impl World<'_> {
     fn carry(&mut self, node: usize, first: Txn, carried: Carried) {
         let number = self.work.number();
         let first = self.buggy(first);
-        let Some((acting, incoming)) = self.acting_now(node) else { return };
-        acting.plans.insert(number, carried);
+        let Some((leading, incoming)) = self.quorate_now(node) else { return };
+        leading.plans.insert(number, carried);
         incoming.push((first, Waiter::Plan(number)));
     }
 
@@ -271,7 +273,7 @@ impl World<'_> {
         self.stats.conflicts += said.iter().filter(|note| note.reason == "ConflictingEdits").count() as u64;
         let time = self.work.time(node, self.queue.now());
         let events = notes::record(&self.work.life(node).store, said, &time, "leader");
-        let Some((_, incoming)) = self.acting_now(node) else { return };
+        let Some((_, incoming)) = self.quorate_now(node) else { return };
         incoming.extend(events.into_iter().map(|event| (event, Waiter::Nobody)));
     }
 
@@ -280,36 +282,36 @@ impl World<'_> {
         match waiter {
             Waiter::Nobody => {}
             Waiter::Peer { from, number } => {
-                self.answer(node, from, number, super::propose::Answer::Ordered(result));
+                self.answer(node, from, number, super::propose::Answer::Committed(result));
             }
             Waiter::Plan(number) => {
                 let now_ms = self.ms(node);
-                let Some((acting, incoming)) = self.acting_now(node) else { return };
-                let now = Duration::from_millis(now_ms - acting.began_ms);
-                let Some(mut carried) = acting.plans.remove(&number) else { return };
+                let Some((leading, incoming)) = self.quorate_now(node) else { return };
+                let now = Duration::from_millis(now_ms - leading.began_ms);
+                let Some(mut carried) = leading.plans.remove(&number) else { return };
                 match (result, carried.rest.pop_front()) {
                     (Ok(_), Some(next)) => {
-                        acting.plans.insert(number, carried);
+                        leading.plans.insert(number, carried);
                         incoming.push((next, waiter));
                     }
                     (Ok(_), None) => {
                         if let Some(origin) = &carried.origin {
-                            acting.turn.happened(origin);
+                            leading.turn.happened(origin);
                         }
                         self.carry_apart(node, carried.origin.as_ref(), carried.apart);
                         self.tell(node, &carried.notes);
                     }
                     (Err(_), _) => {
                         if let Some(origin) = carried.origin {
-                            acting.turn.refused(origin, now);
+                            leading.turn.refused(origin, now);
                         }
                     }
                 }
             }
             Waiter::Adoption(number) => {
-                let Some((acting, _)) = self.acting_now(node) else { return };
-                let Some((key, conflicts)) = acting.adoptions.remove(&number) else { return };
-                acting.adopt_again |= result.is_err();
+                let Some((leading, _)) = self.quorate_now(node) else { return };
+                let Some((key, conflicts)) = leading.adoptions.remove(&number) else { return };
+                leading.adopt_again |= result.is_err();
                 if result.is_ok() {
                     self.stats.adopted += 1;
                     self.note(node, || format!("has adopted what was kept of {key}"));
@@ -329,14 +331,15 @@ impl World<'_> {
         let super::desk::Desk { documents, life, .. } = &mut self.work.desks[node];
         let Some(life) = life else { return };
         let Some(duties) = &mut life.duties else { return };
-        let Some(acting) = &mut duties.acting else { return };
-        let due =
-            acting.adopt_again || acting.documents_seen != life.documents_changed || now_ms >= acting.look_ms;
-        if !acting.adoptions.is_empty() || now_ms < acting.settle_ms || !due {
+        let Some(leading) = &mut duties.leading else { return };
+        let due = leading.adopt_again
+            || leading.documents_seen != life.documents_changed
+            || now_ms >= leading.look_ms;
+        if !leading.adoptions.is_empty() || now_ms < leading.settle_ms || !due {
             return;
         }
-        (acting.settle_ms, acting.look_ms) = (now_ms + SETTLE_MS, now_ms + LOOK_EVERY_MS);
-        (acting.documents_seen, acting.adopt_again) = (life.documents_changed, false);
+        (leading.settle_ms, leading.look_ms) = (now_ms + SETTLE_MS, now_ms + LOOK_EVERY_MS);
+        (leading.documents_seen, leading.adopt_again) = (life.documents_changed, false);
         let store = &life.store;
         for key in store.gone_but_adopted(None) {
             let held = documents.get(&adoption::doc_key(key));
@@ -359,7 +362,7 @@ impl World<'_> {
         let digest = documents.iter().filter_map(|(doc, held)| Some((doc.clone(), replica::heads(held)?)));
         let differing: Vec<_> = adoption::differing(store, digest).collect();
         let keys: Vec<Key> = differing.iter().filter_map(|(doc, _)| adoption::object_key(doc)).collect();
-        acting.strangers.retain(|key, _| keys.contains(key));
+        leading.strangers.retain(|key, _| keys.contains(key));
         let mut count = 0;
         for (doc, adopted) in differing {
             let (Some(held), Some(key)) = (documents.get(&doc), adoption::object_key(&doc)) else { continue };
@@ -369,10 +372,10 @@ impl World<'_> {
             };
             let Some(found) = Ahead::of(doc, adopted, beyond) else { continue };
             if adoption::may_run_already(store, &key) {
-                let since = *acting.strangers.entry(key.clone()).or_insert(now_ms);
+                let since = *leading.strangers.entry(key.clone()).or_insert(now_ms);
                 let wait_ms = adoption::RUNNER_SPEAKS_WITHIN.as_millis() as u64;
                 if now_ms - since < wait_ms {
-                    acting.look_ms = acting.look_ms.min(since + wait_ms);
+                    leading.look_ms = leading.look_ms.min(since + wait_ms);
                     continue;
                 }
             }
@@ -389,7 +392,7 @@ impl World<'_> {
                 );
                 let Ok(change) = change.map(documents::adopted) else { continue };
                 count += 1;
-                acting.adoptions.insert(number + count, (key.clone(), Vec::new()));
+                leading.adoptions.insert(number + count, (key.clone(), Vec::new()));
                 let txn = adoption::beginning(&key, &there, &found, change);
                 duties.incoming.push((txn, Waiter::Adoption(number + count)));
                 continue;
@@ -399,12 +402,12 @@ impl World<'_> {
             let change = replica::changes_beyond(held, &since, adoption::CARRIED_BYTES).unwrap_or_default();
             let txn = adoption::adoption(store, &key, object, &found, change, &time);
             let Some(mut txn) = txn else { continue };
-            acting.adopt_again |= !txn.writes.iter().any(adoption::adopts);
+            leading.adopt_again |= !txn.writes.iter().any(adoption::adopts);
             if no_base {
                 forget_base(&mut txn);
             }
             count += 1;
-            acting.adoptions.insert(number + count, (key, conflicts));
+            leading.adoptions.insert(number + count, (key, conflicts));
             duties.incoming.push((txn, Waiter::Adoption(number + count)));
         }
         self.work.numbers += count;

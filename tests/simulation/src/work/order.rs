@@ -134,15 +134,15 @@ impl World<'_> {
             let store = self.state_at(new);
             let life = self.work.life(node);
             life.store.replace(store, (*lineage).clone());
-            life.knows_ordered = true;
+            life.knows_committed = true;
             return;
         };
         let votes = self.part(node).is_some();
-        if votes && !self.work.life(node).knows_ordered {
+        if votes && !self.work.life(node).knows_committed {
             let store = self.state_at(old);
             let life = self.work.life(node);
-            life.store.learn_ordered(store);
-            life.knows_ordered = true;
+            life.store.learn_committed(store);
+            life.knows_committed = true;
         }
         let mut path: Vec<Id> =
             self.ledger.back_from(new).take_while(|(id, _)| *id != old).map(|(id, _)| id).collect();
@@ -160,8 +160,8 @@ impl World<'_> {
         let term = self.ledger.get(id).term;
         let gaps = self.bug() == Bug::Gaps;
         let missed = gaps && self.work.random().permille(20);
-        let Life { store, knows_ordered, .. } = self.work.life(node);
-        *knows_ordered = false;
+        let Life { store, knows_committed, .. } = self.work.life(node);
+        *knows_committed = false;
         let skipped = usize::from(missed);
         let before = store.revision();
         came.changes.iter().skip(skipped).for_each(|change| store.follow_shared(change));

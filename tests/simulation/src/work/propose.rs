@@ -41,7 +41,7 @@ impl std::fmt::Debug for Message {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
-    Ordered(Result<Applied, Refused>),
+    Committed(Result<Applied, Refused>),
     NotLeader,
 }
 
@@ -92,7 +92,7 @@ impl World<'_> {
 
     fn tend_proposal(&mut self, node: usize, number: u64) {
         let now_ms = self.ms(node);
-        let leader = self.known_status(node).0.or_else(|| self.acting(node));
+        let leader = self.known_status(node).0.or_else(|| self.quorate(node));
         let revision = self.work.life(node).store.revision();
         let Some(proposal) = self.work.life(node).proposals.get_mut(&number) else { return };
         if let Some((result, until_ms)) = &proposal.done {
@@ -152,7 +152,7 @@ impl World<'_> {
                     self.end_proposal(node, number, Err(why));
                 }
             }
-            Answer::Ordered(result) => {
+            Answer::Committed(result) => {
                 proposal.done.get_or_insert((result, now_ms + CATCH_UP_MS));
                 self.tend_proposal(node, number);
             }

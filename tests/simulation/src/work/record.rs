@@ -40,7 +40,7 @@ pub enum Outcome {
     /// Still in progress.
     Open,
     /// Acknowledged as committed.
-    Ordered,
+    Committed,
     /// With a warning: it is in the documents of the desktop.
     Kept,
     /// It did not take place.
@@ -51,7 +51,7 @@ pub enum Outcome {
 
 impl Outcome {
     fn is_acknowledged(self) -> bool {
-        matches!(self, Self::Ordered | Self::Kept)
+        matches!(self, Self::Committed | Self::Kept)
     }
 }
 

@@ -144,7 +144,7 @@ fn full_files_survive_a_split_cluster_and_a_night() {
         }
         let mount = apart.mount_volume("idle", "data")?;
 
-        bench.cut(&[&[1, 2], &[3]])?;
+        bench.partition(&[&[1, 2], &[3]])?;
         apart.loses_quorum(SOON)?;
         let waiting = format!("timeout --foreground -s KILL 1 mkdir '{}/waits'; echo $?", mount.display());
         ensure!(apart.exec(&waiting)?.ok()? == "137\n", "without quorum a write waits, and can be killed");

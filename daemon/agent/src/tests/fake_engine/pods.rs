@@ -191,16 +191,16 @@ async fn unexplained_containers_go_only_when_the_view_is_current_and_never_those
 #[tokio::test]
 async fn an_older_binding_is_not_obeyed() {
     let mut bench = bench();
-    let attempt = |bench: &Bench, attempt: &str, image: &str| {
+    let rebind = |bench: &Bench, fencing_token: &str, image: &str| {
         bench.group.change("web", |pod| {
-            pod["metadata"]["annotations"] = json!({"gaggle.dev/attempt": attempt});
+            pod["metadata"]["annotations"] = json!({"gaggle.dev/attempt": fencing_token});
             pod["spec"]["containers"][0]["image"] = json!(image);
         });
     };
     bench.engine.add_image("app:2");
     bench.engine.add_image("app:3");
     bench.group.pod("web", one("app:1"));
-    attempt(&bench, "2.5", "app:2");
+    rebind(&bench, "2.5", "app:2");
     bench
         .group
         .until("web", "app:2", |status| {
@@ -208,7 +208,7 @@ async fn an_older_binding_is_not_obeyed() {
         })
         .await;
 
-    attempt(&bench, "2.4", "app:3");
+    rebind(&bench, "2.4", "app:3");
     // A later pod runs, so the loop has seen everything by then.
     bench.group.run("after", one("app:1")).await;
     let images = |bench: &Bench| {

@@ -3,7 +3,7 @@
 //! Knows nothing of Kubernetes: it serves whatever router it is given, which says who is no stranger ([`Visitor`]).
 
 mod linger;
-mod places;
+mod slots;
 
 use axum::{Extension, Router};
 use hyper::Request;
@@ -13,7 +13,7 @@ use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use linger::Lingering;
 use nix::sys::socket::{setsockopt, sockopt};
-use places::Places;
+use slots::Slots;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -97,7 +97,7 @@ pub async fn serve(
     let acceptor = TlsAcceptor::from(tls);
     let slots = Arc::new(Semaphore::new(CONNECTIONS));
     // So many machines may share an address, and still none of them shuts out all others.
-    let places = Places::new(CONNECTIONS / 2);
+    let address_slots = Slots::new(CONNECTIONS / 2);
     let connections = TaskTracker::new();
     let abort = CancellationToken::new();
     loop {
@@ -112,7 +112,7 @@ pub async fn serve(
         };
         match accepted {
             Ok((stream, from)) => {
-                let Some(place) = places.take(from.ip()) else {
+                let Some(address_slot) = address_slots.take(from.ip()) else {
                     tracing::debug!(%from, "an address has all connections that it may have");
                     continue;
                 };
@@ -130,7 +130,7 @@ pub async fn serve(
                     connection(stream, visitor, acceptor.clone(), router.clone(), shutdown.clone());
                 let abort = abort.clone();
                 connections.spawn(async move {
-                    let _held = (slot, place);
+                    let _held = (slot, address_slot);
                     tokio::select! {
                         () = connection => {}
                         () = abort.cancelled() => {}

@@ -104,7 +104,7 @@ impl Owed {
             {
                 continue;
             }
-            let acknowledged = write.is_ordered() || write.is_kept();
+            let acknowledged = write.is_committed() || write.is_kept();
             match (write.action, write.action.written()) {
                 (_, Some(fields)) if acknowledged => {
                     (owed.there, owed.gone) = (true, false);

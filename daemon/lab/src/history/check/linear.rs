@@ -51,12 +51,12 @@ fn one(operations: &Operations, name: &str) -> Option<Violation> {
             Action::Merge { .. } | Action::Get { .. } | Action::List { .. } => continue,
         };
         let compares =
-            write.is_ordered() || matches!(write.outcome, Some(Outcome::Unknown { code: 504, .. }));
+            write.is_committed() || matches!(write.outcome, Some(Outcome::Unknown { code: 504, .. }));
         let (id, from_us, until_us) = (write.id, write.invoked_us, write.completed_us);
         let step = Step { id, from_us, until_us, needs: compares.then_some(needs), sets };
         match () {
             () if write.is_refused() => {}
-            () if write.is_ordered() => must.push(step),
+            () if write.is_committed() => must.push(step),
             () => may.push(Step { until_us: u64::MAX, ..step }),
         }
     }

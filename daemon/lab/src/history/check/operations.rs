@@ -22,8 +22,8 @@ pub(crate) struct Operation<'a> {
 impl<'a> Operation<'a> {
     /// Whether it was acknowledged as committed.
     #[must_use]
-    pub(crate) fn is_ordered(&self) -> bool {
-        matches!(self.outcome, Some(Outcome::Ordered { .. }))
+    pub(crate) fn is_committed(&self) -> bool {
+        matches!(self.outcome, Some(Outcome::Committed { .. }))
     }
 
     /// Whether it was acknowledged with a warning.
@@ -48,7 +48,7 @@ impl<'a> Operation<'a> {
     #[must_use]
     pub(crate) fn version(&self) -> Option<&'a Version> {
         match self.outcome? {
-            Outcome::Ordered { version } => version.as_ref(),
+            Outcome::Committed { version } => version.as_ref(),
             Outcome::Found { version } => Some(version),
             _ => None,
         }
@@ -107,8 +107,8 @@ fn brief_action(action: &Action) -> String {
 
 fn brief_outcome(outcome: &Outcome) -> String {
     match outcome {
-        Outcome::Ordered { version: None } => "ordered".to_owned(),
-        Outcome::Ordered { version: Some(version) } => format!("ordered {}", brief_version(version)),
+        Outcome::Committed { version: None } => "ordered".to_owned(),
+        Outcome::Committed { version: Some(version) } => format!("ordered {}", brief_version(version)),
         Outcome::Kept { .. } => "kept as intent".to_owned(),
         Outcome::Found { version } => brief_version(version),
         Outcome::Absent => "absent".to_owned(),

@@ -17,14 +17,14 @@ pub(crate) fn check(operations: &Operations) -> Vec<Violation> {
 }
 
 /// The committed writes whose response had a revision.
-fn ordered<'s>(operations: &'s Operations) -> impl Iterator<Item = (u64, &'s Operation<'s>)> {
-    let writes = operations.all.iter().filter(|op| op.action.writes() && op.is_ordered());
+fn committed<'s>(operations: &'s Operations) -> impl Iterator<Item = (u64, &'s Operation<'s>)> {
+    let writes = operations.all.iter().filter(|op| op.action.writes() && op.is_committed());
     writes.filter_map(|op| Some((op.version()?.revision, op)))
 }
 
 /// A write that completed before another was invoked has the smaller revision, even across objects.
 fn real_time(operations: &Operations) -> Vec<Violation> {
-    let mut by_revision: Vec<_> = ordered(operations).collect();
+    let mut by_revision: Vec<_> = committed(operations).collect();
     by_revision.sort_by_key(|(revision, _)| *revision);
     let mut violations = Vec::new();
     // From the newest revision down: the earliest completion among all newer writes.
@@ -56,7 +56,7 @@ fn nothing_between(operations: &Operations) -> Vec<Violation> {
         known.entry(sighting.name).or_default().insert(sighting.version.revision);
     }
     let mut violations = Vec::new();
-    for (revision, write) in ordered(operations) {
+    for (revision, write) in committed(operations) {
         let (Action::Replace { name, expects, .. } | Action::Delete { name, expects }) = write.action else {
             continue;
         };

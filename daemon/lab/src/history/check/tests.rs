@@ -13,8 +13,8 @@ fn version(revision: u64, value: &str) -> Version {
     Version { uid: "u".into(), revision, fields: fields(value) }
 }
 
-fn ordered(revision: u64, value: &str) -> Outcome {
-    Outcome::Ordered { version: Some(version(revision, value)) }
+fn committed(revision: u64, value: &str) -> Outcome {
+    Outcome::Committed { version: Some(version(revision, value)) }
 }
 
 fn kept() -> Outcome {
@@ -130,23 +130,23 @@ fn assert_wrong(story: &Story, because: &str) {
 }
 
 fn register() -> Story {
-    Story::default().does(0, create("r", "a"), ordered(5, "a")).does(
+    Story::default().does(0, create("r", "a"), committed(5, "a")).does(
         1,
         set("r", version(5, "a"), "b"),
-        ordered(6, "b"),
+        committed(6, "b"),
     )
 }
 
 #[test]
 fn writes_one_after_another_are_fine() {
     assert_good(&register().ends_with(&[("r", version(6, "b"))]));
-    let deleted = register().does(0, delete("r", version(6, "b")), Outcome::Ordered { version: None });
-    assert_good(&deleted.does(0, create("r", "c"), ordered(9, "c")).ends_with(&[("r", version(9, "c"))]));
+    let deleted = register().does(0, delete("r", version(6, "b")), Outcome::Committed { version: None });
+    assert_good(&deleted.does(0, create("r", "c"), committed(9, "c")).ends_with(&[("r", version(9, "c"))]));
 }
 
 #[test]
 fn two_that_compared_with_the_same_are_seen() {
-    let story = register().does(2, set("r", version(5, "a"), "c"), ordered(7, "c"));
+    let story = register().does(2, set("r", version(5, "a"), "c"), committed(7, "c"));
     let story = story.ends_with(&[("r", version(7, "c"))]);
     assert_wrong(&story, "can not have happened in any one order");
     assert_wrong(&story, "an update of r is lost");
@@ -154,7 +154,7 @@ fn two_that_compared_with_the_same_are_seen() {
 
 #[test]
 fn two_that_created_the_same_are_seen() {
-    let story = register().does(2, create("r", "c"), ordered(7, "c")).ends_with(&[("r", version(7, "c"))]);
+    let story = register().does(2, create("r", "c"), committed(7, "c")).ends_with(&[("r", version(7, "c"))]);
     assert_wrong(&story, "can not have happened in any one order");
 }
 
@@ -167,12 +167,12 @@ fn a_set_that_vanishes_is_seen() {
 #[test]
 fn concurrent_sets_may_come_in_either_order_but_not_in_none() {
     let concurrent = |expects_of_last: Version| {
-        let mut story = Story::default().does(0, create("r", "a"), ordered(5, "a"));
+        let mut story = Story::default().does(0, create("r", "a"), committed(5, "a"));
         let one = story.begin(1, set("r", version(6, "b"), "c"));
         let other = story.begin(2, set("r", version(5, "a"), "b"));
-        story.end(one, ordered(7, "c"));
-        story.end(other, ordered(6, "b"));
-        story.does(0, set("r", expects_of_last, "d"), ordered(8, "d")).ends_with(&[("r", version(8, "d"))])
+        story.end(one, committed(7, "c"));
+        story.end(other, committed(6, "b"));
+        story.does(0, set("r", expects_of_last, "d"), committed(8, "d")).ends_with(&[("r", version(8, "d"))])
     };
     assert_good(&concurrent(version(7, "c")));
     assert_wrong(&concurrent(version(6, "b")), "can not have happened in any one order");
@@ -182,10 +182,10 @@ fn concurrent_sets_may_come_in_either_order_but_not_in_none() {
 fn a_write_does_not_happen_after_its_answer() {
     // The answer to `b` came before `c` was asked for, and yet `c` compares with what was before `b`.
     let story = Story::default()
-        .does(0, create("r", "a"), ordered(5, "a"))
-        .does(1, set("r", version(5, "a"), "b"), ordered(9, "b"))
-        .does(2, set("r", version(5, "a"), "c"), ordered(7, "c"))
-        .does(2, set("r", version(7, "c"), "a"), ordered(8, "a"))
+        .does(0, create("r", "a"), committed(5, "a"))
+        .does(1, set("r", version(5, "a"), "b"), committed(9, "b"))
+        .does(2, set("r", version(5, "a"), "c"), committed(7, "c"))
+        .does(2, set("r", version(7, "c"), "a"), committed(8, "a"))
         .ends_with(&[("r", version(9, "b"))]);
     assert_wrong(&story, "can not have happened in any one order");
     assert_wrong(&story, "which got the older 7");
@@ -197,11 +197,11 @@ fn an_unknown_write_may_have_happened_or_not() {
         let story = || register().does(2, set("r", version(6, "b"), "c"), unknown(code));
         assert_good(&story().ends_with(&[("r", version(6, "b"))]));
         assert_good(&story().ends_with(&[("r", version(7, "c"))]));
-        let later = story().does(0, set("r", version(6, "b"), "d"), ordered(7, "d"));
+        let later = story().does(0, set("r", version(6, "b"), "d"), committed(7, "d"));
         assert_good(&later.ends_with(&[("r", version(7, "d"))]));
         let both = story()
-            .does(0, set("r", version(6, "b"), "d"), ordered(8, "d"))
-            .does(0, set("r", version(9, "c"), "e"), ordered(10, "e"))
+            .does(0, set("r", version(6, "b"), "d"), committed(8, "d"))
+            .does(0, set("r", version(9, "c"), "e"), committed(10, "e"))
             .ends_with(&[("r", version(10, "e"))]);
         // What answers 504 compared; what got lost on the way may have been kept, and be put into effect later.
         match code {
@@ -216,10 +216,10 @@ fn a_kept_write_happens_at_any_later_moment_or_loses() {
     let story = || register().does(2, set("r", version(5, "a"), "k"), kept());
     assert_good(&story().ends_with(&[("r", version(6, "b"))]));
     assert_good(&story().ends_with(&[("r", version(8, "k"))]));
-    let after = story().does(0, set("r", version(8, "k"), "d"), ordered(9, "d"));
+    let after = story().does(0, set("r", version(8, "k"), "d"), committed(9, "d"));
     assert_good(&after.ends_with(&[("r", version(9, "d"))]));
     // But not before it was asked for.
-    let early = register().does(0, set("r", version(7, "k"), "d"), ordered(8, "d"));
+    let early = register().does(0, set("r", version(7, "k"), "d"), committed(8, "d"));
     let early = early.does(2, set("r", version(5, "a"), "k"), kept()).ends_with(&[("r", version(8, "d"))]);
     assert_wrong(&early, "can not have happened in any one order");
 }
@@ -234,7 +234,7 @@ fn a_refused_write_that_happened_is_seen() {
 fn a_value_from_nowhere_or_from_the_future_is_seen() {
     assert_wrong(&register().does(0, get("r", None), found(6, "x")), "holds value=x that nobody wrote");
     let early = register().does(0, get("r", None), found(7, "z"));
-    assert_wrong(&early.does(1, set("r", version(6, "b"), "z"), ordered(7, "z")), "which was not yet made");
+    assert_wrong(&early.does(1, set("r", version(6, "b"), "z"), committed(7, "z")), "which was not yet made");
 }
 
 #[test]
@@ -267,8 +267,8 @@ fn modified(revision: u64, value: &str) -> Told {
 }
 
 fn watched() -> Story {
-    let third = register().does(0, set("r", version(6, "b"), "c"), ordered(7, "c"));
-    let fourth = third.does(0, set("r", version(7, "c"), "d"), ordered(8, "d"));
+    let third = register().does(0, set("r", version(6, "b"), "c"), committed(7, "c"));
+    let fourth = third.does(0, set("r", version(7, "c"), "d"), committed(8, "d"));
     fourth.told(Told::Listed { revision: 4, items: BTreeMap::new() }).ends_with(&[("r", version(8, "d"))])
 }
 
@@ -308,7 +308,7 @@ fn a_watch_that_makes_no_sense_is_seen() {
 }
 
 fn log() -> Story {
-    let outcome = Outcome::Ordered { version: Some(grown(5, &["x"])) };
+    let outcome = Outcome::Committed { version: Some(grown(5, &["x"])) };
     Story::default().does(0, merge("log", "x"), outcome).does(1, merge("log", "y"), kept())
 }
 
@@ -348,8 +348,9 @@ fn a_group_founded_anew_may_do_without_for_a_while_but_not_for_ever() {
 
 #[test]
 fn a_client_whose_revision_is_valid_no_more_begins_anew() {
-    let seen =
-        || Story::default().does(0, create("r", "a"), ordered(5, "a")).does(1, get("r", None), found(5, "a"));
+    let seen = || {
+        Story::default().does(0, create("r", "a"), committed(5, "a")).does(1, get("r", None), found(5, "a"))
+    };
     let gone = Outcome::Refused { code: 410, why: "too old".into() };
     let ends = |story: Story| story.ends_with(&[("r", version(5, "a"))]);
     assert_wrong(&ends(seen().does(1, get("r", Some(5)), Outcome::Absent)), "later that there is none");
@@ -364,13 +365,13 @@ fn a_client_whose_revision_is_valid_no_more_begins_anew() {
 
 #[test]
 fn what_its_only_writer_was_told_is_there_at_the_end() {
-    let made = || Story::default().does(0, create("thing", "a"), ordered(5, "a"));
+    let made = || Story::default().does(0, create("thing", "a"), committed(5, "a"));
     assert_good(&made().ends_with(&[("thing", version(5, "a"))]));
     assert_wrong(&made().ends_with(&[]), "it is not there");
     let unsure = || made().does(0, delete("thing", version(5, "a")), unknown(0));
     assert_good(&unsure().ends_with(&[]));
     assert_good(&unsure().ends_with(&[("thing", version(5, "a"))]));
-    for outcome in [kept(), Outcome::Ordered { version: None }] {
+    for outcome in [kept(), Outcome::Committed { version: None }] {
         let deleted = || made().does(0, delete("thing", version(5, "a")), outcome.clone());
         assert_good(&deleted().ends_with(&[]));
         assert_wrong(&deleted().ends_with(&[("thing", version(5, "a"))]), "it was deleted, but there it is");
@@ -380,11 +381,11 @@ fn what_its_only_writer_was_told_is_there_at_the_end() {
 #[test]
 fn what_was_made_anew_is_owed_again() {
     let deleted = || {
-        let made = Story::default().does(0, create("thing", "a"), ordered(5, "a"));
-        made.does(0, delete("thing", version(5, "a")), Outcome::Ordered { version: None })
+        let made = Story::default().does(0, create("thing", "a"), committed(5, "a"));
+        made.does(0, delete("thing", version(5, "a")), Outcome::Committed { version: None })
     };
     let there = || [("thing", version(9, "b"))];
-    for outcome in [kept(), ordered(9, "b")] {
+    for outcome in [kept(), committed(9, "b")] {
         let anew = || deleted().does(0, create("thing", "b"), outcome.clone());
         assert_good(&anew().ends_with(&there()));
         assert_wrong(&anew().ends_with(&[]), "it is not there");
@@ -397,10 +398,11 @@ fn what_was_made_anew_is_owed_again() {
 #[test]
 fn an_edit_of_what_was_deleted_before_is_not_owed_and_one_of_the_new_object_is() {
     let named = |uid: &str, revision, value| Version { uid: uid.into(), ..version(revision, value) };
-    let made = |uid: &str, revision, value| Outcome::Ordered { version: Some(named(uid, revision, value)) };
+    let made = |uid: &str, revision, value| Outcome::Committed { version: Some(named(uid, revision, value)) };
     let anew = || {
         let first = Story::default().does(0, create("thing", "a"), made("first", 5, "a"));
-        let gone = first.does(0, delete("thing", named("first", 5, "a")), Outcome::Ordered { version: None });
+        let gone =
+            first.does(0, delete("thing", named("first", 5, "a")), Outcome::Committed { version: None });
         gone.does(0, create("thing", "b"), made("second", 9, "b"))
     };
     let there = || [("thing", named("second", 9, "b"))];
@@ -422,22 +424,22 @@ fn desktops_that_differ_at_the_end_are_seen() {
 #[test]
 fn a_recording_that_makes_no_sense_is_seen() {
     let mut story = register();
-    story.end(0, ordered(9, "a"));
+    story.end(0, committed(9, "a"));
     assert_wrong(&story, "operation 0 was answered twice");
     let mut story = register();
-    story.end(7, ordered(9, "a"));
+    story.end(7, committed(9, "a"));
     assert_wrong(&story, "operation 7 was answered and never made");
 }
 
 #[test]
 fn many_concurrent_writes_are_judged_in_time() {
-    let mut story = Story::default().does(0, create("r", "0"), ordered(1, "0"));
+    let mut story = Story::default().does(0, create("r", "0"), committed(1, "0"));
     for round in 0..2000_u64 {
         let before = version(1 + round, &round.to_string());
         let lost = story.begin(1, set("r", before.clone(), &format!("lost-{round}")));
         let kept_one = story.begin(2, set("r", before.clone(), &format!("kept-{round}")));
         let next = story.begin(3, set("r", before, &(round + 1).to_string()));
-        story.end(next, ordered(2 + round, &(round + 1).to_string()));
+        story.end(next, committed(2 + round, &(round + 1).to_string()));
         story.end(lost, unknown(504));
         story.end(kept_one, kept());
     }
@@ -454,7 +456,7 @@ fn a_history_that_is_too_wide_is_no_pass() {
         ops.push((story.begin(number, delete("r", version(1, &format!("c{number}")))), number));
     }
     for (op, _) in &ops {
-        story.end(*op, Outcome::Ordered { version: None });
+        story.end(*op, Outcome::Committed { version: None });
     }
     let story = story.ends_with(&[("r", version(1, "never"))]);
     assert_wrong(&story, "too wide to be judged");
@@ -462,9 +464,9 @@ fn a_history_that_is_too_wide_is_no_pass() {
 
 #[test]
 fn a_violation_is_told_with_its_operations_in_order() {
-    let story = register().does(2, set("r", version(5, "a"), "c"), ordered(7, "c"));
+    let story = register().does(2, set("r", version(5, "a"), "c"), committed(7, "c"));
     let violations = judge(&story.ends_with(&[("r", version(7, "c"))]).history);
-    let story = register().does(2, set("r", version(5, "a"), "c"), ordered(7, "c"));
+    let story = register().does(2, set("r", version(5, "a"), "c"), committed(7, "c"));
     let text = describe(&story.history, &violations);
     let (one, other) =
         (text.find("#1 client 1 through d1: set r"), text.find("#2 client 2 through d1: set r"));

@@ -31,7 +31,7 @@ fn everybody_named_is_in_the_cluster_and_in_one_group() {
         for fault in &step.faults {
             let named: Vec<Who> = match fault {
                 Fault::Flap(who, _) => vec![*who],
-                Fault::Cut(groups) => {
+                Fault::Partition(groups) => {
                     assert!(groups.iter().all(|group| !group.is_empty()), "{step:?}");
                     assert_eq!(groups.concat().len(), desktops, "{step:?}");
                     groups.concat()
@@ -100,7 +100,7 @@ fn every_kind_of_fault_occurs() {
     let kinds: BTreeSet<String> = many()
         .flat_map(|(desktops, _, step)| step.faults.into_iter().map(move |fault| (desktops, fault)))
         .map(|(desktops, fault)| match fault {
-            Fault::Cut(groups) => {
+            Fault::Partition(groups) => {
                 let inside = groups[1].contains(&Who::Leader);
                 format!("cut into {} with the leader in the minority: {inside}", groups.len())
             }

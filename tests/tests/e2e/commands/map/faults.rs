@@ -74,7 +74,7 @@ fn full_map_names_the_node_that_it_waits_for() {
         bench.up()?;
         let client = bench.desktop(1);
         run(client, &[("outage", LONG_TASK)])?;
-        bench.cut(&[&[1, 2], &[3]])?;
+        bench.partition(&[&[1, 2], &[3]])?;
         run(client, &[("outage", "soon grep 'waiting for node d3, which does not answer: it has n=1' log")])
             .context("during the outage")?;
         bench.heal()?;

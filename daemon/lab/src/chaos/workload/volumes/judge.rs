@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// As in `writer.sh`.
 const DURABLE_BYTES: [usize; 3] = [100, 20_000, 200_000];
-const ORDERED_BYTES: usize = 1000;
+const COMMITTED_BYTES: usize = 1000;
 
 /// What one container recorded.
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ pub(super) fn durability(writer: &str, log: &Log, files: &Files) -> Vec<String> 
 pub(super) fn order(writer: &str, files: &Files) -> Option<String> {
     let last = *files.keys().last()?;
     let is_whole =
-        |number: &usize| files.get(number) == Some(&repeated(&format!("{writer} {number}"), ORDERED_BYTES));
+        |number: &usize| files.get(number) == Some(&repeated(&format!("{writer} {number}"), COMMITTED_BYTES));
     let gap = (1..last).find(|number| !is_whole(number))?;
     Some(format!("ordered:files/{writer}/{last} exists, but the earlier file {gap} is missing or differs"))
 }

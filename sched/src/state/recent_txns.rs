@@ -9,12 +9,12 @@ const LIMIT: usize = 8192;
 
 /// The newest transactions that changed something and carried an id, with the revision each left behind.
 #[derive(Debug, Default)]
-pub(super) struct Ordered {
+pub(super) struct RecentTxns {
     by_id: HashMap<TxnId, Revision>,
     oldest_first: VecDeque<TxnId>,
 }
 
-impl Ordered {
+impl RecentTxns {
     pub(super) fn get(&self, id: TxnId) -> Option<Revision> {
         self.by_id.get(&id).copied()
     }
@@ -36,11 +36,11 @@ impl Ordered {
     }
 }
 
-impl FromIterator<(TxnId, Revision)> for Ordered {
+impl FromIterator<(TxnId, Revision)> for RecentTxns {
     fn from_iter<I: IntoIterator<Item = (TxnId, Revision)>>(list: I) -> Self {
-        let mut ordered = Self::default();
-        list.into_iter().for_each(|(id, revision)| ordered.insert(id, revision));
-        ordered
+        let mut recent_txns = Self::default();
+        list.into_iter().for_each(|(id, revision)| recent_txns.insert(id, revision));
+        recent_txns
     }
 }
 
@@ -51,10 +51,10 @@ mod tests {
     #[test]
     fn the_oldest_is_forgotten_first_and_the_order_survives_a_snapshot() {
         let id = |n: usize| TxnId(n as u64, 7);
-        let all: Ordered = (0..=LIMIT).map(|n| (id(n), Revision(n as u64))).collect();
+        let all: RecentTxns = (0..=LIMIT).map(|n| (id(n), Revision(n as u64))).collect();
         assert_eq!(all.get(id(0)), None);
         assert_eq!(all.get(id(1)), Some(Revision(1)));
-        let mut again: Ordered = all.list().into_iter().collect();
+        let mut again: RecentTxns = all.list().into_iter().collect();
         again.insert(id(LIMIT + 1), Revision(0));
         assert_eq!((again.get(id(1)), again.get(id(2))), (None, Some(Revision(2))));
     }

@@ -147,17 +147,17 @@ fn a_copy_that_is_behind_is_told_from_one_that_was_begun_anew() {
         state::beyond(side.state.as_ref(), incarnation, &heads).map(|beyond| beyond.anew)
     };
     let marked = |side: &Side| side.state.as_ref().unwrap().marked_heads();
-    let (mut ordered, mut behind) = apart(&deployment());
+    let (mut committed, mut behind) = apart(&deployment());
     let before = marked(&behind);
-    let end = ordered.delete();
-    let deleted = marked(&ordered);
-    assert_eq!(beyond(&ordered, &before), Some(false));
+    let end = committed.delete();
+    let deleted = marked(&committed);
+    assert_eq!(beyond(&committed, &before), Some(false));
     assert_eq!(beyond(&behind, &deleted), None, "its end is on its way");
-    let mut anew = ordered.clone();
+    let mut anew = committed.clone();
     let made = anew.set(&deployment());
     assert_eq!(beyond(&anew, &deleted), Some(true), "it will never hold what was before it");
     assert_eq!(beyond(&anew, &before), Some(true));
-    assert_eq!(beyond(&ordered, &marked(&anew)), None);
+    assert_eq!(beyond(&committed, &marked(&anew)), None);
     // Heads that nobody marked are held or not.
     assert_eq!(beyond(&anew, &crate::intent::mark::unmarked(&deleted).1), None);
     behind.take(&made);
