@@ -51,12 +51,7 @@ pub struct Object {
 
 impl Bucket {
     /// Reads the location's Secrets from the namespace. Sends no request.
-    pub fn with_client(
-        location: &Location,
-        view: &View,
-        namespace: &str,
-        client: Client,
-    ) -> io::Result<Self> {
+    pub fn open(location: &Location, view: &View, namespace: &str, client: Client) -> io::Result<Self> {
         let secrets = Secrets { view, namespace };
         let name = word("bucket", location.bucket().unwrap_or_default(), "-._")?;
         let store = match location {

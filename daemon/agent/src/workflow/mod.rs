@@ -49,7 +49,7 @@ impl Stores {
     }
 
     fn bucket(&self, location: &Location) -> io::Result<Bucket> {
-        Bucket::with_client(location, &self.view, &self.namespace, self.web.clone())
+        Bucket::open(location, &self.view, &self.namespace, self.web.clone())
     }
 }
 

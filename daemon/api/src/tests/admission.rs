@@ -3,7 +3,7 @@
 use super::client::Answer;
 use super::server::Server;
 use gaggle_sched::state::{Key, Resource};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::sync::Arc;
 
 const PODS: &str = "/api/v1/namespaces/default/pods";

@@ -142,13 +142,13 @@ impl World<'_> {
         }
     }
 
-    fn has_quorum(&mut self, node: usize) -> bool {
+    fn sees_quorum(&mut self, node: usize) -> bool {
         self.ms(node) < self.work.life(node).quorum_until_ms
     }
 
     /// The document and the object are of one mind.
     fn has_caught_up(&mut self, node: usize, request: &Request) -> bool {
-        let quorum = self.has_quorum(node);
+        let quorum = self.sees_quorum(node);
         let key = &self.work.record.ops[request.op].key;
         let super::desk::Desk { documents, life: Some(life), .. } = &self.work.desks[node] else {
             return false;
@@ -160,7 +160,7 @@ impl World<'_> {
 
     /// Computes the write from what the view shows, and brings it into order or keeps it.
     fn attempt(&mut self, node: usize, mut request: Request) {
-        let quorum = self.has_quorum(node);
+        let quorum = self.sees_quorum(node);
         let op = &self.work.record.ops[request.op];
         let (key, what, fields) = (op.key.clone(), op.what, op.fields.clone());
         let current = self.work.life(node).store.get(&key).cloned();

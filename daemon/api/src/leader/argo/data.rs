@@ -20,7 +20,7 @@ pub(super) async fn run(
     let Listing { location, expressions } =
         serde_json::from_str(&request.template).map_err(|error| error.to_string())?;
     let keys = async {
-        let bucket = Bucket::with_client(&location, view, namespace, client)?;
+        let bucket = Bucket::open(&location, view, namespace, client)?;
         through_outages(waiting, || bucket.list(location.key())).await
     };
     let mut data = Value::from(keys.await.map_err(|error| format!("{location}: {error}"))?);
