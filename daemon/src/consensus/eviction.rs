@@ -37,7 +37,7 @@ impl Eviction {
         (name, peer): (&str, &str),
         now: &Time,
     ) -> Result<Self, NotNow> {
-        has_quorum(consensus)?;
+        require_quorum(consensus)?;
         let (roster, expect) = match Roster::of(store) {
             Some((roster, revision)) => (roster, Expect::Revision(revision)),
             None => (Roster::default(), Expect::Absent),
@@ -66,7 +66,7 @@ pub(crate) async fn tell(view: &View, propose: &dyn Propose, events: &[Note], no
 ///
 /// # Errors
 /// If the cluster has no quorum.
-pub(crate) fn has_quorum(consensus: &ConsensusStatus) -> Result<(), NotNow> {
+pub(crate) fn require_quorum(consensus: &ConsensusStatus) -> Result<(), NotNow> {
     if consensus.quorum && consensus.current {
         return Ok(());
     }

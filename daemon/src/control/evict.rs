@@ -88,7 +88,7 @@ fn plan(
     members: &[Member],
     node: &str,
 ) -> Result<(String, String, Eviction), Refusal> {
-    eviction::has_quorum(consensus)?;
+    eviction::require_quorum(consensus)?;
     let (name, peer) = find(store, members, node)?;
     let eviction = Eviction::of(store, consensus, members, (&name, &peer), &gaggle_base::now())?;
     Ok((name, peer, eviction))

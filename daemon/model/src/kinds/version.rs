@@ -36,10 +36,10 @@ mod tests {
 
     #[test]
     fn the_most_stable_and_newest_version_is_first() {
-        let committed = ["v10", "v2", "v1", "v11beta2", "v10beta3", "v3beta1", "v12alpha1", "foo1", "foo10"];
-        let mut mixed = committed;
+        let ordered = ["v10", "v2", "v1", "v11beta2", "v10beta3", "v3beta1", "v12alpha1", "foo1", "foo10"];
+        let mut mixed = ordered;
         mixed.reverse();
         mixed.sort_by(|a, b| by_priority(a, b));
-        assert_eq!(mixed, committed);
+        assert_eq!(mixed, ordered);
     }
 }

@@ -51,7 +51,7 @@ impl Shell {
             return Some(own.clone());
         }
         // While the leader that it names asks for leases, the stream is only slow.
-        let leader = self.quorate().map(peer_text);
+        let leader = self.quorate_leader().map(peer_text);
         let is_valid = |(heard, at): &&(Heard, Instant)| {
             let is_confirmed = leader.is_some() && heard.status.leader == leader;
             at.elapsed() < if is_confirmed { raft::follow::SLOW_SILENCE } else { STALE }

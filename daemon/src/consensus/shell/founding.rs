@@ -101,7 +101,7 @@ impl Shell {
         if self.founding.campaign.is_some() {
             return;
         }
-        if self.quorate().is_some() {
+        if self.quorate_leader().is_some() {
             self.founding = Founding::default();
             return;
         }
@@ -317,7 +317,7 @@ impl Shell {
                 NoPromise::OtherGroup | NoPromise::Led | NoPromise::Unsure | NoPromise::NewerRoster(_) => {}
             }
         }
-        if self.quorate().is_some() || !tally.is_won(&roster) {
+        if self.quorate_leader().is_some() || !tally.is_won(&roster) {
             tracing::info!(?stage, voters = ?tally.awaited(), "no new epoch for now");
             return;
         }

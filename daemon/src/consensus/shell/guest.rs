@@ -14,7 +14,7 @@ pub(crate) fn is_guest(member: &Member) -> bool {
 impl Shell {
     /// Reports which nodes this one waits for while there is no quorum.
     pub(super) fn wait_for_hosts(&mut self, members: &[Member]) {
-        let known = self.best_known().filter(|_| self.quorate().is_none());
+        let known = self.best_known().filter(|_| self.quorate_leader().is_none());
         let Some(known) = known else {
             self.absent = None;
             return;

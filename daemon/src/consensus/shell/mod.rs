@@ -383,7 +383,7 @@ impl Shell {
         if let Some(known) = self.known() {
             self.voters = known.voters;
         }
-        if self.quorate().is_some() {
+        if self.quorate_leader().is_some() {
             self.confirmed = true;
             self.without_quorum_since = Instant::now();
         }
@@ -419,7 +419,7 @@ impl Shell {
             muster: self.muster,
             apart_for_ms: self.apart_since.map_or(0, millis),
             votes: self.own_status().is_some_and(votes),
-            quorate: self.quorate().map(peer_text),
+            quorate: self.quorate_leader().map(peer_text),
             heard: self.confirmed,
             holds: self.holds_anything_of(&lineage),
             lineage,

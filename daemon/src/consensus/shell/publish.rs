@@ -21,7 +21,7 @@ const GOSSIP_REVISION_PER_MEMBER: Duration = Duration::from_secs(1);
 
 impl Shell {
     /// The active leader of this node's group: one heard within a lease period, or this node.
-    pub(super) fn quorate(&self) -> Option<PeerId> {
+    pub(super) fn quorate_leader(&self) -> Option<PeerId> {
         let of = self.of.borrow().clone()?;
         if self.has_quorum() {
             return Some(self.me);
@@ -100,7 +100,7 @@ impl Shell {
             Some(own) if own.voters.contains(&me) => Part::Voter,
             _ => Part::Follower,
         };
-        let quorate = self.quorate();
+        let quorate = self.quorate_leader();
         let count = self.count();
         let of = self.of.borrow().clone();
         let (there, roster) = count.map_or((0, 0), |count| (count.there, count.of));

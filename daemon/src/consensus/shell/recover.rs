@@ -154,7 +154,7 @@ impl Shell {
 
     /// The count of present nodes, and the one with the newest replica.
     fn few_are_here(&self, members: &[Member]) -> Result<(Count, PeerId), String> {
-        if let Some(leader) = self.quorate() {
+        if let Some(leader) = self.quorate_leader() {
             return Err(format!(
                 "the cluster has quorum, with {leader} as its leader: there is nothing to recover"
             ));
@@ -186,7 +186,7 @@ impl Shell {
         if of.is_none_or(|of| of.group != old.group) {
             return Answer::Done(Err("this node belongs to another Raft group".into()));
         }
-        if self.quorate().is_some() {
+        if self.quorate_leader().is_some() {
             return Answer::Done(Err("this node's cluster has quorum".into()));
         }
         self.merge_into(to, "the cluster continues with the nodes present".into()).await;

@@ -14,7 +14,7 @@ impl Shell {
         self.absent = None;
         let has_quorum =
             |member: &Member| member.alive && member.group.as_ref().is_some_and(|group| group.quorum);
-        if self.quorate().is_some() || members.iter().any(has_quorum) {
+        if self.quorate_leader().is_some() || members.iter().any(has_quorum) {
             return;
         }
         let Some(known) = self.best_known() else { return };

@@ -137,7 +137,7 @@ impl World<'_> {
 
     /// Who acts, but for those whom a group evicted that acts and is no smaller: others refuse them.
     pub(crate) fn leaders(&self) -> Vec<usize> {
-        let has_quorum = |node: &usize| self.machines[*node].has_quorum() && self.has_quorum(*node);
+        let has_quorum = |node: &usize| self.machines[*node].is_running() && self.has_quorum(*node);
         let quorate: Vec<usize> = (0..self.plan.nodes).filter(has_quorum).collect();
         let size = |node| self.roster_of(node).map_or(0, |roster| roster.members.len());
         let gives_way =
@@ -162,7 +162,7 @@ impl World<'_> {
 
     /// Whether exactly one group acts, and every node that is up follows it and has what it had a moment ago.
     pub(crate) fn is_one(&self) -> Result<(), String> {
-        let up: Vec<usize> = (0..self.plan.nodes).filter(|node| self.machines[*node].has_quorum()).collect();
+        let up: Vec<usize> = (0..self.plan.nodes).filter(|node| self.machines[*node].is_running()).collect();
         let quorate = self.leaders();
         let [leader] = quorate[..] else {
             let names: Vec<String> = quorate.iter().map(|node| name(*node)).collect();

@@ -98,7 +98,7 @@ impl World<'_> {
 
     fn suspend(&mut self, node: usize, lasts: u64) {
         let machine = &mut self.machines[node];
-        if machine.has_quorum() {
+        if machine.is_running() {
             machine.asleep = true;
             let incarnation = machine.incarnation;
             self.note(node, || "falls asleep".into());
@@ -110,7 +110,7 @@ impl World<'_> {
     fn evict(&mut self, evicted: usize) {
         let leader = (0..self.plan.nodes).find(|node| {
             *node != evicted
-                && self.machines[*node].has_quorum()
+                && self.machines[*node].is_running()
                 && self.has_quorum(*node)
                 && !self.has_open_roster(*node)
                 && self.can_spare(*node, evicted)

@@ -204,7 +204,7 @@ pub(crate) struct Machine {
 
 impl Machine {
     /// Whether it runs now.
-    pub(crate) fn has_quorum(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.process.is_some() && !self.asleep
     }
 }

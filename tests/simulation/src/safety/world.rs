@@ -178,7 +178,7 @@ impl<'a> World<'a> {
         match event {
             Event::Tick { node, incarnation } => {
                 let machine = &self.machines[node];
-                if machine.incarnation == incarnation && machine.has_quorum() {
+                if machine.incarnation == incarnation && machine.is_running() {
                     match self.stall_left(node) {
                         Some(_) => self.gossip(node),
                         None => self.tick(node),

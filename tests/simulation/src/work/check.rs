@@ -46,7 +46,7 @@ impl World<'_> {
         let lives = self.work.desks.iter().enumerate();
         lives.filter_map(|(node, desk)| Some((node, desk.life.as_deref()?))).filter(|(node, _)| {
             let sees = self.machines[*node].process.as_ref().is_some_and(|process| process.view.is_some());
-            self.machines[*node].has_quorum() && sees && !self.is_evicted(*node)
+            self.machines[*node].is_running() && sees && !self.is_evicted(*node)
         })
     }
 

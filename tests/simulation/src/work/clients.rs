@@ -51,7 +51,7 @@ impl World<'_> {
         let wait = self.work.random().within(every / 4, every * 7 / 4);
         self.later(wait, Later::Writes);
         let node = self.work.random().below(self.plan.nodes);
-        if self.machines[node].has_quorum() && self.work.desks[node].life.is_some() {
+        if self.machines[node].is_running() && self.work.desks[node].life.is_some() {
             self.ask(node);
         }
     }
