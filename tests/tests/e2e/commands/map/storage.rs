@@ -32,7 +32,9 @@ edit=third; ok sum -o auto --batch auto --parallel 1; says '40 done'; cat auto/*
 # Only the last batch, of four inputs, is sure to be there: the one before may have made room for it.
 cached() { gaggle volume results -o json | python3 -c 'import json, sys; print(json.load(sys.stdin)["cached"]["bytes"] >> 20)'; }
 gaggle volume create other; before=$(cached); [ $before -ge 40 ]
-for n in $(seq 10 17); do head -c 10M /dev/urandom > new; soon gaggle volume put new other:$n; done
+# With 65% of the room taken, 30 MiB of inputs are still above the 80% at which they go. The room depends on the nodes' other files.
+room=$(kubectl get --raw /gaggle/v1/storage | python3 -c 'import json, sys; print(json.load(sys.stdin)["fullness"]["bytes"]["limit"] >> 20)')
+for n in $(seq $((room * 65 / 1000 + 1))); do head -c 10M /dev/urandom > new; soon gaggle volume put new other:$n; done
 is_evicted() { [ $(cached) -lt 30 ]; }; soon is_evicted
 edit=first; ok sum -o again; says '40 up to date'
 "#;
