@@ -9,10 +9,16 @@ use semver::Version;
 /// Older nodes get no stream, as across a network partition.
 pub const OLDEST_PEER: Version = Version::new(0, 4, 0);
 
-pub(super) const AGENT: &str = concat!("gaggle/", env!("CARGO_PKG_VERSION"));
+/// For tests: another version that this node gives to its peers.
+const VERSION_VARIABLE: &str = "GAGGLE_IDENTIFY_AS";
 
 /// The peers that ran a release before [`OLDEST_PEER`] when they last connected, each with its version.
 pub type Outdated = Arc<BTreeMap<PeerId, Version>>;
+
+/// This node's identification.
+pub(super) fn agent() -> String {
+    format!("gaggle/{}", std::env::var(VERSION_VARIABLE).as_deref().unwrap_or(env!("CARGO_PKG_VERSION")))
+}
 
 /// The version in a peer's identification, if it is too old.
 pub(super) fn too_old(agent: &str) -> Option<Version> {
@@ -26,6 +32,6 @@ mod tests {
     #[test]
     fn only_earlier_releases_are_too_old() {
         assert_eq!(too_old("gaggle/0.3.0"), Some(Version::new(0, 3, 0)));
-        assert_eq!(["gaggle/0.4.0", "gaggle/0.10.0", AGENT].map(too_old), [None, None, None]);
+        assert_eq!(["gaggle/0.4.0", "gaggle/0.10.0", &agent()].map(too_old), [None, None, None]);
     }
 }

@@ -185,7 +185,7 @@ fn limits() -> ConnectionLimits {
 
 fn identification(keypair: &Keypair) -> identify::Config {
     identify::Config::new("/gaggle/1".to_owned(), keypair.public())
-        .with_agent_version(super::release::AGENT.to_owned())
+        .with_agent_version(super::release::agent())
         .with_push_listen_addr_updates(true)
         .with_cache_size(0)
 }

@@ -185,22 +185,15 @@ fn says(bench: &Bench, node: &Desktop, text: &str) -> Result<()> {
     })
 }
 
-/// A copy of this build that identifies itself to peers as 0.3.0.
-fn pose_as_older(bench: &Bench, copy: &Path) -> Result<()> {
-    const PATCH: &str = r#"LC_ALL=C sed "s|gaggle/$2|gaggle/0.3.0|g" "$0" > "$1"; chmod +x "$1""#;
-    let mut command = Command::new("sh");
-    command.args(["-ec", PATCH]).arg(&bench.layout().binary).arg(copy).arg(env!("CARGO_PKG_VERSION"));
-    finish(command, SOON).map(drop)
+fn as_older(up: Up) -> Up {
+    Up { environment: vec![("GAGGLE_IDENTIFY_AS".into(), "0.3.0".into())], ..up }
 }
 
 #[test]
-fn a_node_before_0_4_is_refused_by_name_until_it_is_upgraded() -> Result<()> {
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-    let older = dir.path().join("gaggle");
+fn a_node_before_0_4_is_refused_by_name_until_it_is_upgraded() {
     on_bench(3, |bench| {
         let [one, two, old] = [1, 2, 3].map(|index| bench.desktop(index));
-        pose_as_older(bench, &older)?;
-        old.start_daemon_from(&older, &Up::default())?;
+        old.start_daemon(&as_older(Up::default()))?;
         bench.assembled(&[3])?;
         one.start_daemon(&Up::default())?;
         says(bench, one, &format!("refuses {}, whose release is older than 0.4.0", old.address()))?;
@@ -212,7 +205,7 @@ fn a_node_before_0_4_is_refused_by_name_until_it_is_upgraded() -> Result<()> {
         bench.assembled(&[1, 2, 3])?;
 
         old.kill_daemon()?;
-        old.start_daemon_from(&older, &Up::bare())?;
+        old.start_daemon(&as_older(Up::bare()))?;
         says(bench, one, "refuses d3, whose release is older than 0.4.0. Install this release")?;
         says(bench, one, "working: 2 of 3 nodes are up")?;
         one.write("meanwhile")?;
@@ -223,5 +216,4 @@ fn a_node_before_0_4_is_refused_by_name_until_it_is_upgraded() -> Result<()> {
         ensure!(!one.gaggle("status")?.stdout.contains("refuses"));
         Ok(())
     });
-    Ok(())
 }
