@@ -9,6 +9,7 @@
 //! ```
 
 mod latest;
+mod lock;
 mod previous;
 pub(crate) mod running;
 mod surface;

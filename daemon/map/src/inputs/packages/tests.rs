@@ -1,6 +1,6 @@
 use super::mirrors::Home;
 use super::*;
-use crate::plan::packages::list_digest;
+use crate::plan::packages::{Lock, list_digest};
 use crate::spec::Requirement;
 use crate::tests::{said, silent};
 
@@ -271,4 +271,13 @@ fn fuzz_installer_settings() {
             Err(error) => assert!(bytes != seed.as_bytes(), "{error:#}"),
         }
     });
+}
+
+#[test]
+fn a_lock_of_0_4_opens_whole_and_still_matches_its_list() {
+    let text = include_str!("../../../../../tests/fixtures/5dd21d6e-packages.lock");
+    let lock = Lock::parse(text).unwrap();
+    let (packages, _) = read_one("requirements.txt", "greeting<2\n").unwrap();
+    assert_eq!(lock.list, list_digest(&packages));
+    assert_eq!((lock.count(), lock.to_text().as_str()), (4, text));
 }

@@ -174,7 +174,7 @@ fn packages_have_pips_versions_and_one_build_each() -> Result<()> {
     with_index(1, VERSIONS)
 }
 
-fn with_index(desktops: usize, script: &str) -> Result<()> {
+pub(crate) fn with_index(desktops: usize, script: &str) -> Result<()> {
     let installers = set_up("--installers")?;
     on_bench(desktops, |bench| {
         let index = bench.layout().dir.join("index");
