@@ -210,6 +210,16 @@ impl Connection {
         self.exchange(method, path, &headers, body.to_string().into_bytes()).await
     }
 
+    /// Sends a JSON body by POST.
+    pub async fn post(&self, path: &str, body: &Value) -> Result<Value, RequestError> {
+        self.write(Method::POST, path, JSON, body).await
+    }
+
+    /// Applies a JSON merge patch.
+    pub async fn patch(&self, path: &str, patch: &Value) -> Result<Value, RequestError> {
+        self.write(Method::PATCH, path, "application/merge-patch+json", patch).await
+    }
+
     async fn exchange(
         &self,
         method: Method,

@@ -6,7 +6,6 @@ use crate::follow;
 use crate::json::{items, text};
 use crate::query::{Query, check_name};
 use anyhow::{Context, Result};
-use axum::http::Method;
 use gaggle_workflow::submit::{collection, plural};
 use serde_json::Value;
 use std::time::Duration;
@@ -115,14 +114,11 @@ impl Client {
     pub async fn create(&self, object: &Value, query: Query) -> Result<Value, RequestError> {
         let path =
             collection(plural(text(&object["kind"])).unwrap_or(WORKFLOWS), &self.beside(object).namespace);
-        self.connection.write(Method::POST, &query.on(&path), JSON, object).await
+        self.connection.post(&query.on(&path), object).await
     }
 
     /// Applies a merge patch.
     pub async fn patch(&self, plural: &str, name: &str, patch: &Value) -> Result<Value> {
-        Ok(self
-            .connection
-            .write(Method::PATCH, &self.path(plural, name)?, "application/merge-patch+json", patch)
-            .await?)
+        Ok(self.connection.patch(&self.path(plural, name)?, patch).await?)
     }
 }

@@ -2,7 +2,6 @@
 
 use crate::say;
 use anyhow::{Result, ensure};
-use axum::http::Method;
 use gaggle_client_base::Place;
 use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::failure::Usage;
@@ -55,7 +54,7 @@ pub(crate) async fn run(place: &Place, args: AllowMountArgs) -> Result<()> {
     let list = allowed.to_string();
     if !args.mounts.is_empty() {
         let patch = json!({"metadata": {"resourceVersion": revision, "annotations": {ALLOWED_MOUNTS: list}}});
-        connection.write(Method::PATCH, HOLDER, "application/merge-patch+json", &patch).await?;
+        connection.patch(HOLDER, &patch).await?;
     }
     list.lines().for_each(say);
     if !args.remove && args.mounts.iter().any(|mount| mount.is_writable) {

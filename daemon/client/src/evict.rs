@@ -2,8 +2,7 @@
 
 use super::Place;
 use super::target::Query;
-use axum::http::Method;
-use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::connection::Connection;
 use gaggle_client_base::failure::{AlreadyReported, Usage};
 use serde_json::Value;
 use std::io::{BufRead, IsTerminal, Write};
@@ -37,7 +36,7 @@ pub(crate) async fn run(place: &Place, args: EvictArgs) -> anyhow::Result<()> {
     }
     let connection = Connection::open(place).await?;
     let path = Query::default().with("node", &args.node).on("/gaggle/v1/evict");
-    let answer = connection.write(Method::POST, &path, JSON, &Value::Null).await?;
+    let answer = connection.post(&path, &Value::Null).await?;
     let told = |field: &str| answer[field].as_str().unwrap_or_default().to_owned();
     writeln!(
         std::io::stdout(),

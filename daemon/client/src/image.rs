@@ -99,9 +99,7 @@ async fn route(client: &Client, query: Query) -> anyhow::Result<String> {
         "spec": {"nonResourceAttributes": {"verb": "post", "path": IMAGES}},
     });
     let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
-    if client.asked.is_none()
-        && client.connection.write(Method::POST, path, JSON, &review).await?["status"]["allowed"] == true
-    {
+    if client.asked.is_none() && client.connection.post(path, &review).await?["status"]["allowed"] == true {
         return Ok(query.with("namespace", &client.namespace).on(IMAGES));
     }
     Ok(query.on(&format!("/gaggle/v1/namespaces/{}/images", client.namespace)))
@@ -145,8 +143,7 @@ async fn load(client: &Client, file: PathBuf) -> anyhow::Result<()> {
     bar.finish_and_clear();
     // A refusal during a long upload may show only as a broken connection, so an empty one is tried.
     if response.is_err()
-        && let Err(RequestError::Refused(status)) =
-            connection.write(Method::POST, &path, JSON, &Value::Null).await
+        && let Err(RequestError::Refused(status)) = connection.post(&path, &Value::Null).await
         && status.code == 403
     {
         bail!("{}\n{IF_LOAD_IS_DENIED}", status.message.trim_end());

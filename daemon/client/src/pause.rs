@@ -1,8 +1,7 @@
 //! `gaggle pause` and `gaggle resume`.
 
 use super::Place;
-use axum::http::Method;
-use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::connection::Connection;
 use gaggle_client_base::duration;
 use serde_json::json;
 use std::io::Write;
@@ -41,8 +40,7 @@ pub(crate) async fn resume(place: &Place, _: ResumeArgs) -> anyhow::Result<()> {
 /// Returns the node's name.
 async fn set(place: &Place, paused: bool, seconds: Option<u64>) -> anyhow::Result<String> {
     let request = json!({"paused": paused, "seconds": seconds});
-    let answer =
-        Connection::open(place).await?.write(Method::POST, "/gaggle/v1/pause", JSON, &request).await?;
+    let answer = Connection::open(place).await?.post("/gaggle/v1/pause", &request).await?;
     answer["warning"].as_str().inspect(|warning| eprintln!("Warning: {warning}"));
     Ok(answer["node"].as_str().unwrap_or_default().to_owned())
 }

@@ -1,7 +1,6 @@
 //! `gaggle recover`: go on with less than half of the desktops, because a person takes the risk.
 
 use super::Place;
-use axum::http::Method;
 use gaggle_client_base::connection::{Connection, JSON};
 use serde_json::{Value, json};
 use std::io::{BufRead, IsTerminal, Write};
@@ -47,7 +46,7 @@ pub(crate) async fn run(place: &Place, args: RecoverArgs) -> anyhow::Result<()> 
         input.lock().read_line(&mut answer)?;
         anyhow::ensure!(answer.trim() == "yes", "nothing was done");
     }
-    let answer = connection.write(Method::POST, "/gaggle/v1/recover", JSON, &json!({})).await?;
+    let answer = connection.post("/gaggle/v1/recover", &json!({})).await?;
     writeln!(out, "{}", answer["done"].as_str().unwrap_or("done"))?;
     Ok(())
 }

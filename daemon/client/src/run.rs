@@ -153,7 +153,7 @@ pub(crate) async fn run(place: &Place, args: RunArgs) -> Result<()> {
     let pods = format!("{namespace}/pods");
     let pod = if args.env.is_empty() || args.dry_run.is_some() {
         let query = Query::default().with_some("dryRun", args.dry_run.as_ref().map(|_| "All"));
-        connection.write(Method::POST, &query.on(&pods), JSON, &args.pod()).await?
+        connection.post(&query.on(&pods), &args.pod()).await?
     } else {
         create_with_secret(&connection, &namespace, &args).await?
     };
@@ -181,7 +181,7 @@ async fn create_with_secret(connection: &Connection, namespace: &str, args: &Run
     let values: Value = keys().map(|(key, (_, value))| (key, value.as_str())).collect();
     let metadata = json!({"generateName": format!("{}-env-", args.container())});
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "stringData": values});
-    let secret = connection.write(Method::POST, &format!("{namespace}/secrets"), JSON, &secret).await?;
+    let secret = connection.post(&format!("{namespace}/secrets"), &secret).await?;
     let secret = text(&secret["metadata"]["name"]);
     let path = format!("{namespace}/secrets/{secret}");
 
@@ -189,7 +189,7 @@ async fn create_with_secret(connection: &Connection, namespace: &str, args: &Run
     let variable =
         |name, key| json!({"name": name, "valueFrom": {"secretKeyRef": {"name": secret, "key": key}}});
     pod["spec"]["containers"][0]["env"] = keys().map(|(key, (name, _))| variable(name, key)).collect();
-    let pod = match connection.write(Method::POST, &format!("{namespace}/pods"), JSON, &pod).await {
+    let pod = match connection.post(&format!("{namespace}/pods"), &pod).await {
         Ok(pod) => pod,
         Err(error) => {
             let deleted = connection.write(Method::DELETE, &path, JSON, &json!({})).await;
@@ -199,7 +199,7 @@ async fn create_with_secret(connection: &Connection, namespace: &str, args: &Run
     };
     let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": args.name, "uid": pod["metadata"]["uid"]});
     let patch = json!({"metadata": {"ownerReferences": [owner]}});
-    connection.write(Method::PATCH, &path, "application/merge-patch+json", &patch).await?;
+    connection.patch(&path, &patch).await?;
     Ok(pod)
 }
 

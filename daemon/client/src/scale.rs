@@ -4,7 +4,6 @@ use super::Place;
 use super::discovery::Catalogue;
 use super::target::{NamespaceArgs, Query, parse_targets};
 use anyhow::ensure;
-use axum::http::Method;
 use gaggle_client_base::connection::{Connection, FIELD_MANAGER, JSON};
 use gaggle_client_base::failure::{Tally, Usage};
 use serde_json::json;
@@ -50,7 +49,7 @@ pub(crate) async fn run(place: &Place, args: ScaleArgs) -> anyhow::Result<()> {
                 }
                 let query = Query::default().with("fieldManager", FIELD_MANAGER);
                 let scale = query.on(&format!("{path}/scale"));
-                connection.write(Method::PATCH, &scale, "application/merge-patch+json", &patch).await?;
+                connection.patch(&scale, &patch).await?;
                 writeln!(std::io::stdout(), "{}/{name} scaled", target.resource.full_singular())?;
                 Ok(())
             };

@@ -69,7 +69,7 @@ pub async fn create(
             claim["spec"]["accessModes"] = json!(local.access_modes);
         }
     }
-    connection.write(Method::POST, &collection(namespace), JSON, &claim).await?;
+    connection.post(&collection(namespace), &claim).await?;
     await_binding(connection, namespace, name).await?;
     let verb = if options.deleted.is_some() { "restored" } else { "created" };
     Ok(format!("volume {name} {verb} ({size})"))

@@ -11,7 +11,7 @@ use super::output::{OutputFormat, write_object};
 use super::target::{NamespaceArgs, Query};
 use anyhow::{Context, ensure};
 use axum::http::Method;
-use gaggle_client_base::connection::{Connection, FIELD_MANAGER, JSON};
+use gaggle_client_base::connection::{Connection, FIELD_MANAGER};
 use gaggle_client_base::failure::{Tally, Usage};
 use gaggle_model::schema;
 use patch::{three_way, without_nulls};
@@ -132,7 +132,7 @@ async fn apply_one(
                 })
             }
             Err(error) if error.is_not_found() => connection
-                .write(Method::POST, &query.on(&collection), JSON, &without_nulls(&modified))
+                .post(&query.on(&collection), &without_nulls(&modified))
                 .await
                 .map(|object| (Outcome::Created, object)),
             Err(error) => Err(error),

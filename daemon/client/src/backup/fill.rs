@@ -139,14 +139,8 @@ async fn create(
                     return Ok(if is_same { Outcome::Present } else { Outcome::Different });
                 }
                 // The cluster's own object, which a user may have edited.
-                Ok(_) => connection
-                    .write(Method::PATCH, &path, "application/merge-patch+json", &object)
-                    .await
-                    .map(|_| Outcome::Present),
-                Err(_) => connection
-                    .write(Method::POST, &saved.collection, JSON, &object)
-                    .await
-                    .map(|_| Outcome::Created),
+                Ok(_) => connection.patch(&path, &object).await.map(|_| Outcome::Present),
+                Err(_) => connection.post(&saved.collection, &object).await.map(|_| Outcome::Created),
             };
             match written {
                 Err(error)

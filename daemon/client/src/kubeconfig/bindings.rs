@@ -14,7 +14,6 @@ use std::collections::BTreeSet;
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 const NAMESPACES: &str = "/api/v1/namespaces";
-const MERGE_PATCH: &str = "application/merge-patch+json";
 /// Shows the nodes and how busy they are, which a role in one namespace cannot grant. Every user has it.
 const STATUS_ROLE: &str = "gaggle:aggregate-to-view";
 /// On a binding that was granted as part of a user's whole access. Those of 0.4.0 and before lack it.
@@ -161,7 +160,7 @@ impl<'a> Bindings<'a> {
         }
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata});
         let Some(existing) = self.namespace(name).await? else {
-            return match self.connection.write(Method::POST, NAMESPACES, JSON, &namespace).await {
+            return match self.connection.post(NAMESPACES, &namespace).await {
                 Err(error) if error.reason() == "AlreadyExists" => Ok(None),
                 created => Ok(created.map(|_| Some(format!("created the namespace {name}")))?),
             };
@@ -170,9 +169,7 @@ impl<'a> Bindings<'a> {
         let was_granted =
             self.of(user).any(|it| it.held.is_old && it.held.grant.namespace.as_deref() == Some(name));
         if is_own && was_granted && !labels.contains_key(crate::attendees::LABEL) {
-            self.connection
-                .write(Method::PATCH, &format!("{NAMESPACES}/{name}"), MERGE_PATCH, &namespace)
-                .await?;
+            self.connection.patch(&format!("{NAMESPACES}/{name}"), &namespace).await?;
         }
         Ok(None)
     }
@@ -215,10 +212,10 @@ impl<'a> Bindings<'a> {
             "roleRef": {"apiGroup": GROUP, "kind": "ClusterRole", "name": grant.role},
             "subjects": [{"apiGroup": GROUP, "kind": "User", "name": user}],
         });
-        match self.connection.write(Method::POST, &collection(grant), JSON, &binding).await {
+        match self.connection.post(&collection(grant), &binding).await {
             Err(error) if error.reason() == "AlreadyExists" => {
                 let path = format!("{}/{name}", collection(grant));
-                self.connection.write(Method::PATCH, &path, MERGE_PATCH, &binding).await
+                self.connection.patch(&path, &binding).await
             }
             created => created,
         }

@@ -12,9 +12,9 @@ pub(crate) use upgrade::reminder;
 use super::{Place, say};
 use access::Grant;
 use anyhow::{Context, ensure};
-use axum::http::{Method, Uri};
+use axum::http::Uri;
 use bindings::Bindings;
-use gaggle_client_base::connection::{Connection, JSON, kubeconfig_file, read_kubeconfig};
+use gaggle_client_base::connection::{Connection, kubeconfig_file, read_kubeconfig};
 use gaggle_client_base::duration;
 use gaggle_client_base::logins::Logins;
 use gaggle_model::format::{document, yaml};
@@ -172,13 +172,13 @@ fn parse(text: &str) -> anyhow::Result<Value> {
 
 async fn sign(connection: &Connection, user: &str, lifetime: Duration) -> anyhow::Result<String> {
     let asked = json!({"name": user, "seconds": duration::whole_seconds(lifetime)});
-    let issued = connection.write(Method::POST, "/gaggle/v1/users", JSON, &asked).await?;
+    let issued = connection.post("/gaggle/v1/users", &asked).await?;
     Ok(issued["token"].as_str().context("the daemon's answer has no token")?.to_owned())
 }
 
 async fn revoke(place: &Place, user: &str) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
-    connection.write(Method::POST, "/gaggle/v1/revocations", JSON, &json!({"name": user})).await?;
+    connection.post("/gaggle/v1/revocations", &json!({"name": user})).await?;
     say(&format!("revoked all kubeconfigs of {user}"));
     let bindings = Bindings::read(&connection).await?;
     bindings.remove(user, &[]).await?.iter().chain(&bindings.made_elsewhere(user)).for_each(|line| say(line));

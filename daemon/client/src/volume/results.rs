@@ -4,7 +4,6 @@ use super::ls::Output;
 use super::{Progress, claims, printable};
 use crate::say;
 use anyhow::{Result, ensure};
-use axum::http::Method;
 use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::duration;
 use gaggle_client_base::failure::Usage;
@@ -60,7 +59,7 @@ pub(super) async fn run(connection: &Connection, namespace: &str, args: ResultsA
         let parsed = rule.map(|age| duration::parse_with_unit(age)).transpose();
         parsed.map_err(|error| Usage(format!("--keep {age}: {error}; or write {NO_RULE}")))?;
         let patch = json!({"metadata": {"annotations": {KEEP_RESULTS: rule}}});
-        connection.write(Method::PATCH, &path, "application/merge-patch+json", &patch).await?;
+        connection.patch(&path, &patch).await?;
         say(&describe_rule(rule.map(String::as_str)));
         return Ok(());
     }

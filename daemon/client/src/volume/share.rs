@@ -4,7 +4,6 @@ use super::claims;
 use crate::kubeconfig::own_namespace;
 use crate::say;
 use anyhow::{Result, ensure};
-use axum::http::Method;
 use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::query::check_name;
 use gaggle_sched::claims::{SERVED_DRIVER, SHARED_CLASS};
@@ -67,7 +66,7 @@ pub(crate) async fn set(
     let list = Some(readers.join(",")).filter(|list| !list.is_empty());
     let patch = json!({"metadata": {"annotations": {SHARED_WITH: list}}});
     let path = format!("{}/{name}", claims::collection(namespace));
-    connection.write(Method::PATCH, &path, "application/merge-patch+json", &patch).await?;
+    connection.patch(&path, &patch).await?;
     let shown = readers.iter().map(|reader| match *reader {
         EVERYBODY => "everybody",
         LOGINS => "all logins",

@@ -4,7 +4,7 @@ use super::reading::{Files, Server};
 use crate::connection::{Connection, JSON, RequestError, Socket};
 use crate::volume::claims::collection;
 use anyhow::{Context, Result, bail, ensure};
-use axum::http::{Method, Uri};
+use axum::http::Uri;
 use futures::{SinkExt, StreamExt};
 use gaggle_base::served::{PROTOCOL, SOURCE, SourceStatus, decode, encode};
 use gaggle_sched::claims::SERVED_DRIVER;
@@ -83,8 +83,7 @@ impl ServedClaim<'_> {
                 "resources": {"requests": {"storage": "1"}},
             },
         });
-        let claim = match self.connection.write(Method::POST, &collection(self.namespace), JSON, &claim).await
-        {
+        let claim = match self.connection.post(&collection(self.namespace), &claim).await {
             Err(error) if error.reason() == "AlreadyExists" => self.connection.get(&self.url(), JSON).await?,
             created => created.with_context(|| format!("cannot create the claim {name}"))?,
         };
