@@ -3,11 +3,12 @@
 use super::Place;
 use super::discovery::Catalogue;
 use super::output::{OutputFormat, take_items, write_object, write_watched};
-use super::table::{Detail, Headers, Labels, Namespaces, TablePrinter, TableStyle};
+use super::table::{TablePrinter, TableStyle};
 use super::target::{NamespaceArgs, Query, Target, parse_targets};
 use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::failure::{Tally, Usage};
 use gaggle_client_base::follow::{Seen, follow, list};
+use gaggle_client_base::json::items;
 use serde_json::{Value, json};
 use std::io::Write;
 use std::ops::ControlFlow;
@@ -97,14 +98,6 @@ struct Getter {
 
 impl Getter {
     /// One answer for each name, or one for the whole collection.
-    fn paths(&self, target: &Target) -> Vec<String> {
-        let namespace = self.namespace.as_deref();
-        if target.names.is_empty() {
-            return vec![self.query.on(&target.resource.collection_path(namespace))];
-        }
-        target.names.iter().map(|name| target.resource.object_path(namespace, name)).collect()
-    }
-
     async fn answers(&self, target: &Target, accept: &str, tally: &mut Tally) -> Vec<Value> {
         let mut answers = Vec::new();
         if target.names.is_empty() {
@@ -113,7 +106,8 @@ impl Getter {
             answers.extend(tally.note(listed.map_err(Into::into)));
             return answers;
         }
-        for path in self.paths(target) {
+        for name in &target.names {
+            let path = target.resource.object_path(self.namespace.as_deref(), name);
             match self.connection.get(&path, accept).await {
                 Err(error) if error.is_not_found() && self.args.ignore_not_found => {}
                 answer => answers.extend(tally.note(answer.map_err(Into::into))),
@@ -123,13 +117,11 @@ impl Getter {
     }
 
     fn printer(&self, target: &Target, several_types: bool) -> TablePrinter {
-        let wide = matches!(self.args.output, Some(OutputFormat::Wide));
-        let across = self.args.all_namespaces && target.resource.namespaced;
         let style = TableStyle {
-            detail: if wide { Detail::Wide } else { Detail::Narrow },
-            namespaces: if across { Namespaces::Show } else { Namespaces::Hide },
-            labels: if self.args.show_labels { Labels::Show } else { Labels::Hide },
-            headers: if self.args.no_headers { Headers::Hide } else { Headers::Show },
+            wide: matches!(self.args.output, Some(OutputFormat::Wide)),
+            show_namespaces: self.args.all_namespaces && target.resource.namespaced,
+            show_labels: self.args.show_labels,
+            no_headers: self.args.no_headers,
         };
         let prefix =
             if several_types { format!("{}/", target.resource.full_singular()) } else { String::new() };
@@ -141,18 +133,9 @@ impl Getter {
         let mut tally = Tally::default();
         let mut out = std::io::stdout().lock();
         let mut printed = false;
-        let mut asked_by_name = false;
         for group in by_type(targets) {
-            asked_by_name |= !group.names.is_empty();
-            let mut table: Option<Value> = None;
-            for answer in self.answers(&group, TABLE, &mut tally).await {
-                merge_rows(&mut table, answer);
-            }
-            let Some(table) =
-                table.filter(|table| table["rows"].as_array().is_some_and(|rows| !rows.is_empty()))
-            else {
-                continue;
-            };
+            let table = self.answers(&group, TABLE, &mut tally).await.into_iter().reduce(merge_rows);
+            let Some(table) = table.filter(|table| !items(&table["rows"]).is_empty()) else { continue };
             if printed {
                 writeln!(out)?;
             }
@@ -161,7 +144,7 @@ impl Getter {
         }
         out.flush()?;
         let result = tally.finish();
-        if result.is_ok() && !printed && !asked_by_name {
+        if result.is_ok() && !printed && targets.iter().all(|target| target.names.is_empty()) {
             match &self.namespace {
                 Some(namespace) if targets.iter().any(|target| target.resource.namespaced) => {
                     eprintln!("No resources found in {namespace} namespace.");
@@ -231,7 +214,7 @@ impl Getter {
             match (&format, seen) {
                 (None, _) => printer.print(&mut out, value)?,
                 (Some(format), Seen::Listed(list)) => {
-                    for item in list["items"].as_array().into_iter().flatten() {
+                    for item in items(&list["items"]) {
                         write_watched(&mut out, item, format, &singular)?;
                     }
                 }
@@ -260,13 +243,9 @@ fn by_type(targets: &[Target]) -> Vec<Target> {
     groups
 }
 
-fn merge_rows(table: &mut Option<Value>, mut answer: Value) {
-    match table {
-        None => *table = Some(answer),
-        Some(table) => {
-            if let (Some(rows), Some(more)) = (table["rows"].as_array_mut(), answer["rows"].as_array_mut()) {
-                rows.append(more);
-            }
-        }
+fn merge_rows(mut table: Value, mut answer: Value) -> Value {
+    if let (Some(rows), Some(more)) = (table["rows"].as_array_mut(), answer["rows"].as_array_mut()) {
+        rows.append(more);
     }
+    table
 }

@@ -2,6 +2,8 @@
 
 pub(crate) use gaggle_model::format::jsonpath::text;
 
+use gaggle_client_base::json::items;
+use gaggle_client_base::text::printable;
 use serde_json::Value;
 use std::io::{self, Write};
 
@@ -44,49 +46,20 @@ impl Columns {
 
 /// A cell stays in its line; a control character must not move the cursor of somebody's terminal.
 fn one_line(cell: &str) -> String {
-    let (first, more) = match cell.split_once(['\n', '\r', '\u{c}']) {
-        Some((first, _)) => (first, "..."),
-        None => (cell, ""),
-    };
-    first.chars().map(|c| if c.is_control() { ' ' } else { c }).chain(more.chars()).collect()
+    match cell.split_once(['\n', '\r', '\u{c}']) {
+        Some((first, _)) => printable(first) + "...",
+        None => printable(cell),
+    }
 }
 
 /// What to show of the server's tables.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TableStyle {
-    pub detail: Detail,
-    pub namespaces: Namespaces,
-    pub labels: Labels,
-    pub headers: Headers,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Detail {
-    #[default]
-    Narrow,
     /// `-o wide`: the columns of lower priority too.
-    Wide,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Namespaces {
-    #[default]
-    Hide,
-    Show,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Labels {
-    #[default]
-    Hide,
-    Show,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Headers {
-    #[default]
-    Show,
-    Hide,
+    pub wide: bool,
+    pub show_namespaces: bool,
+    pub show_labels: bool,
+    pub no_headers: bool,
 }
 
 /// A table of one resource type that may go on for as long as a watch does.
@@ -113,29 +86,27 @@ impl TablePrinter {
 
     /// Prints a `meta.k8s.io/v1` `Table`; the headers before the first row only.
     pub(crate) fn print(&mut self, out: &mut impl Write, table: &Value) -> io::Result<()> {
-        let none = Vec::new();
-        let definitions = table["columnDefinitions"].as_array().unwrap_or(&none);
+        let definitions = items(&table["columnDefinitions"]);
         let mut lines = Vec::new();
         if self.shown.is_none() {
-            let shown = choose(definitions, self.style.detail);
-            if self.style.headers == Headers::Show {
+            let shown = choose(definitions, self.style.wide);
+            if !self.style.no_headers {
                 lines.push(self.header(&shown, definitions));
             }
             self.shown = Some(shown);
         }
         let shown = self.shown.as_deref().unwrap_or_default();
-        let rows = table["rows"].as_array().unwrap_or(&none);
-        lines.extend(rows.iter().map(|row| self.row(shown, row)));
+        lines.extend(items(&table["rows"]).iter().map(|row| self.row(shown, row)));
         self.columns.print(out, &lines)
     }
 
     fn header(&self, shown: &[Column], definitions: &[Value]) -> Vec<String> {
         let mut line = Vec::new();
-        if self.style.namespaces == Namespaces::Show {
+        if self.style.show_namespaces {
             line.push("NAMESPACE".to_owned());
         }
         line.extend(shown.iter().map(|column| text(&definitions[column.index]["name"]).to_uppercase()));
-        if self.style.labels == Labels::Show {
+        if self.style.show_labels {
             line.push("LABELS".to_owned());
         }
         line
@@ -144,37 +115,38 @@ impl TablePrinter {
     fn row(&self, shown: &[Column], row: &Value) -> Vec<String> {
         let metadata = &row["object"]["metadata"];
         let mut line = Vec::new();
-        if self.style.namespaces == Namespaces::Show {
+        if self.style.show_namespaces {
             line.push(text(&metadata["namespace"]));
         }
         line.extend(shown.iter().map(|column| {
             let cell = text(&row["cells"][column.index]);
             if column.is_name { format!("{}{cell}", self.prefix) } else { cell }
         }));
-        if self.style.labels == Labels::Show {
+        if self.style.show_labels {
             line.push(labels_text(&metadata["labels"]));
         }
         line
     }
 }
 
-fn choose(definitions: &[Value], detail: Detail) -> Vec<Column> {
+fn choose(definitions: &[Value], wide: bool) -> Vec<Column> {
     definitions
         .iter()
         .enumerate()
-        .filter(|(_, column)| detail == Detail::Wide || column["priority"].as_i64().unwrap_or(0) == 0)
+        .filter(|(_, column)| wide || column["priority"].as_i64().unwrap_or(0) == 0)
         .map(|(index, column)| Column { index, is_name: column["format"] == "name" })
         .collect()
 }
 
+/// The entries of a mapping, one a line.
+pub(crate) fn map_lines(map: &Value, between: &str) -> Vec<String> {
+    let entries = map.as_object().into_iter().flatten();
+    entries.map(|(key, value)| format!("{key}{between}{}", text(value))).collect()
+}
+
 /// `a=b,c=d`, or `<none>`.
 pub(crate) fn labels_text(labels: &Value) -> String {
-    let pairs: Vec<String> = labels
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(key, value)| format!("{key}={}", text(value)))
-        .collect();
+    let pairs = map_lines(labels, "=");
     if pairs.is_empty() { "<none>".to_owned() } else { pairs.join(",") }
 }
 
@@ -206,8 +178,7 @@ mod tests {
             narrow,
             "NAME          READY   RESTARTS\nweb-1         1/1     0\na-long-name   0/1     12\n"
         );
-        let style =
-            TableStyle { detail: Detail::Wide, namespaces: Namespaces::Show, ..TableStyle::default() };
+        let style = TableStyle { wide: true, show_namespaces: true, ..TableStyle::default() };
         let wide = printed(&mut TablePrinter::new(style, "pod/".into()), &pods());
         assert!(wide.starts_with("NAMESPACE   NAME              READY   RESTARTS   NODE\n"), "{wide}");
         assert!(wide.contains("lab         pod/web-1         1/1     0          pc1\n"), "{wide}");
@@ -215,7 +186,7 @@ mod tests {
 
     #[test]
     fn labels_and_headers_are_a_choice() {
-        let style = TableStyle { labels: Labels::Show, headers: Headers::Hide, ..TableStyle::default() };
+        let style = TableStyle { show_labels: true, no_headers: true, ..TableStyle::default() };
         let text = printed(&mut TablePrinter::new(style, String::new()), &pods());
         assert_eq!(text, "web-1         1/1   0     app=web\na-long-name   0/1   12    <none>\n");
     }

@@ -2,7 +2,7 @@
 
 use super::super::table::text;
 use super::age::since;
-use super::page::Page;
+use super::page::{Page, text_or};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
@@ -31,15 +31,12 @@ pub(super) fn add(page: &mut Page, object: &Value, mut events: Vec<Value>, now: 
     );
     let mut rows = vec![["Type", "Reason", "Age", "From", "Message"].map(str::to_owned).to_vec()];
     rows.extend(events[skipped..].iter().map(|event| {
-        let from = match text(&event["source"]["component"]) {
-            component if component.is_empty() => text(&event["reportingComponent"]),
-            component => component,
-        };
+        let from = text_or(&event["source"]["component"], &text_or(&event["reportingComponent"], "-"));
         vec![
             text(&event["type"]),
             text(&event["reason"]),
             event_age(event, now),
-            if from.is_empty() { "-".to_owned() } else { from },
+            from,
             text(&event["message"]).trim().replace('\n', " "),
         ]
     }));

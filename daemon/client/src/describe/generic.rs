@@ -59,14 +59,10 @@ fn title(key: &str) -> String {
     let mut title = String::new();
     let mut previous_lower = false;
     for (index, letter) in key.chars().enumerate() {
-        if index == 0 {
-            title.push(letter.to_ascii_uppercase());
-        } else {
-            if letter.is_ascii_uppercase() && previous_lower {
-                title.push(' ');
-            }
-            title.push(letter);
+        if letter.is_ascii_uppercase() && previous_lower {
+            title.push(' ');
         }
+        title.push(if index == 0 { letter.to_ascii_uppercase() } else { letter });
         previous_lower = !letter.is_ascii_uppercase();
     }
     title

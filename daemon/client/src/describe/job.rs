@@ -1,9 +1,8 @@
 //! A Job: how far it is, and what it runs.
 
 use super::super::logs::selector_of;
-use super::super::table::text;
 use super::age::{since, span};
-use super::page::Page;
+use super::page::{Page, text_or};
 use super::pod::{controlled_by, template};
 use super::workload::count;
 use k8s_openapi::jiff::Timestamp;
@@ -15,14 +14,7 @@ pub(super) fn describe(page: &mut Page, job: &Value, now: Timestamp) {
     page.pair(0, "Selector", selector_of(job).unwrap_or_else(|| "<none>".to_owned()));
     controlled_by(page, job);
     page.some(0, "Parallelism", &spec["parallelism"]);
-    page.pair(
-        0,
-        "Completions",
-        match text(&spec["completions"]) {
-            any if any.is_empty() => "<any>".to_owned(),
-            completions => completions,
-        },
-    );
+    page.pair(0, "Completions", text_or(&spec["completions"], "<any>"));
     page.some(0, "Completion Mode", &spec["completionMode"]);
     page.some(0, "Backoff Limit", &spec["backoffLimit"]);
     page.some(0, "Suspended", &spec["suspend"]);
@@ -38,17 +30,10 @@ pub(super) fn describe(page: &mut Page, job: &Value, now: Timestamp) {
     if let Some(took) = duration(status, now) {
         page.pair(0, "Duration", took);
     }
-    page.pair(
-        0,
-        "Pods Statuses",
-        format!(
-            "{} Active ({} Ready) / {} Succeeded / {} Failed",
-            count(&status["active"]),
-            count(&status["ready"]),
-            count(&status["succeeded"]),
-            count(&status["failed"]),
-        ),
-    );
+    let [active, ready, succeeded, failed] =
+        ["active", "ready", "succeeded", "failed"].map(|field| count(&status[field]));
+    let pods = format!("{active} Active ({ready} Ready) / {succeeded} Succeeded / {failed} Failed");
+    page.pair(0, "Pods Statuses", pods);
     page.some(0, "Completed Indexes", &status["completedIndexes"]);
     page.some(0, "Failed Indexes", &status["failedIndexes"]);
     template(page, &spec["template"]);

@@ -2,7 +2,8 @@
 
 use super::super::table::text;
 use super::age::since;
-use super::page::Page;
+use super::page::{Page, prefixed};
+use gaggle_client_base::json::items;
 use gaggle_sched::state::is_final_phase;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
@@ -11,22 +12,14 @@ pub(super) fn describe(page: &mut Page, node: &Value, pods: &[Value], now: Times
     let (spec, status) = (&node["spec"], &node["status"]);
     page.metadata(node);
     page.some(0, "Created", &node["metadata"]["creationTimestamp"]);
-    let taints = spec["taints"].as_array().into_iter().flatten();
-    page.lines(
-        0,
-        "Taints",
-        taints.map(|taint| {
-            let value = match text(&taint["value"]) {
-                value if value.is_empty() => String::new(),
-                value => format!("={value}"),
-            };
-            format!("{}{value}:{}", text(&taint["key"]), text(&taint["effect"]))
-        }),
-    );
+    let taints = items(&spec["taints"]).iter().map(|taint| {
+        format!("{}{}:{}", text(&taint["key"]), prefixed("=", &taint["value"]), text(&taint["effect"]))
+    });
+    page.lines(0, "Taints", taints);
     page.pair(0, "Unschedulable", if spec["unschedulable"] == true { "true" } else { "false" });
     page.conditions(&status["conditions"]);
     page.head(0, "Addresses");
-    for address in status["addresses"].as_array().into_iter().flatten() {
+    for address in items(&status["addresses"]) {
         page.pair(1, &text(&address["type"]), text(&address["address"]));
     }
     for (title, field) in
@@ -63,10 +56,8 @@ fn running(page: &mut Page, pods: &[Value], now: Timestamp) {
 
 /// What a pod's containers ask for, as they wrote it.
 fn requests(pod: &Value, resource: &str) -> String {
-    let asked: Vec<String> = pod["spec"]["containers"]
-        .as_array()
-        .into_iter()
-        .flatten()
+    let asked: Vec<String> = items(&pod["spec"]["containers"])
+        .iter()
         .filter_map(|container| Some(text(container["resources"]["requests"].get(resource)?)))
         .collect();
     if asked.is_empty() { "0".to_owned() } else { asked.join(" + ") }

@@ -1,6 +1,7 @@
 //! A page of keys and values, indented by section and aligned within it.
 
-use super::super::table::{Columns, text};
+use super::super::table::{Columns, map_lines, text};
+use gaggle_client_base::text::printable;
 use serde_json::Value;
 use std::io::{self, Write};
 
@@ -137,17 +138,18 @@ impl Line {
     }
 }
 
-/// A value of several lines stays in its column, and cannot drive the terminal.
-fn continued(value: &str, column: usize) -> String {
-    let clean = |line: &str| line.chars().map(|c| if c.is_control() { ' ' } else { c }).collect::<String>();
-    value.lines().map(clean).collect::<Vec<_>>().join(&format!("\n{:column$}", ""))
+/// The value's text, or `fallback` if it has none.
+pub(super) fn text_or(value: &Value, fallback: &str) -> String {
+    Some(text(value)).filter(|text| !text.is_empty()).unwrap_or_else(|| fallback.to_owned())
 }
 
-/// The entries of a mapping, one a line.
-pub(crate) fn map_lines(map: &Value, between: &str) -> Vec<String> {
-    map.as_object()
-        .into_iter()
-        .flatten()
-        .map(|(key, value)| format!("{key}{between}{}", text(value)))
-        .collect()
+/// The value's text after `prefix`, or nothing if it has none.
+pub(super) fn prefixed(prefix: &str, value: &Value) -> String {
+    let text = text(value);
+    if text.is_empty() { text } else { format!("{prefix}{text}") }
+}
+
+/// A value of several lines stays in its column, and cannot drive the terminal.
+fn continued(value: &str, column: usize) -> String {
+    value.lines().map(printable).collect::<Vec<_>>().join(&format!("\n{:column$}", ""))
 }

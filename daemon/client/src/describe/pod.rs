@@ -1,7 +1,8 @@
 //! A pod, and the pod templates of what makes pods.
 
-use super::super::table::{labels_text, text};
-use super::page::{Page, map_lines};
+use super::super::table::{labels_text, map_lines, text};
+use super::page::{Page, prefixed, text_or};
+use gaggle_client_base::json::items;
 use serde_json::Value;
 
 pub(super) fn describe(page: &mut Page, pod: &Value) {
@@ -9,16 +10,9 @@ pub(super) fn describe(page: &mut Page, pod: &Value) {
     page.metadata(pod);
     page.some(0, "Service Account", &spec["serviceAccountName"]);
     let node = text(&spec["nodeName"]);
-    let address = text(&status["hostIP"]);
-    page.pair(
-        0,
-        "Node",
-        match (node.as_str(), address.as_str()) {
-            ("", _) => "<none>".to_owned(),
-            (node, "") => node.to_owned(),
-            (node, address) => format!("{node}/{address}"),
-        },
-    );
+    let node =
+        if node.is_empty() { "<none>".to_owned() } else { node + prefixed("/", &status["hostIP"]).as_str() };
+    page.pair(0, "Node", node);
     page.some(0, "Start Time", &status["startTime"]);
     let deleted = &pod["metadata"]["deletionTimestamp"];
     if deleted.is_string() {
@@ -31,14 +25,7 @@ pub(super) fn describe(page: &mut Page, pod: &Value) {
     if let Some(why) = waits_for(status) {
         page.pair(0, "Waits for", why);
     }
-    page.pair(
-        0,
-        "IP",
-        match text(&status["podIP"]) {
-            ip if ip.is_empty() => "<none>".to_owned(),
-            ip => ip,
-        },
-    );
+    page.pair(0, "IP", text_or(&status["podIP"], "<none>"));
     controlled_by(page, pod);
     containers(page, 0, "Init Containers", &spec["initContainers"], &status["initContainerStatuses"]);
     containers(page, 0, "Containers", &spec["containers"], &status["containerStatuses"]);
@@ -51,8 +38,7 @@ pub(super) fn describe(page: &mut Page, pod: &Value) {
 
 /// Why a pending pod has no node, in the scheduler's words.
 fn waits_for(status: &Value) -> Option<String> {
-    let unscheduled = status["conditions"]
-        .as_array()?
+    let unscheduled = items(&status["conditions"])
         .iter()
         .find(|condition| condition["type"] == "PodScheduled" && condition["status"] == "False")?;
     let said = [text(&unscheduled["reason"]), text(&unscheduled["message"])];
@@ -111,15 +97,11 @@ fn containers(page: &mut Page, level: usize, title: &str, containers: &Value, st
             }
         }
         page.lines(level, "Environment", environment(container));
-        let mounts = container["volumeMounts"].as_array().into_iter().flatten();
-        page.lines(
-            level,
-            "Mounts",
-            mounts.map(|mount| {
-                let mode = if mount["readOnly"] == true { "ro" } else { "rw" };
-                format!("{} from {} ({mode})", text(&mount["mountPath"]), text(&mount["name"]))
-            }),
-        );
+        let mounts = items(&container["volumeMounts"]).iter().map(|mount| {
+            let mode = if mount["readOnly"] == true { "ro" } else { "rw" };
+            format!("{} from {} ({mode})", text(&mount["mountPath"]), text(&mount["name"]))
+        });
+        page.lines(level, "Mounts", mounts);
     }
 }
 
@@ -199,38 +181,20 @@ fn volumes(page: &mut Page, level: usize, volumes: &Value) {
             }
             None => map_lines(&detail, "="),
         };
-        page.pair(
-            level + 1,
-            &text(&volume["name"]),
-            match fields {
-                fields if fields.is_empty() => kind.to_owned(),
-                fields => format!("{kind} ({})", fields.join(", ")),
-            },
-        );
+        let value =
+            if fields.is_empty() { kind.to_owned() } else { format!("{kind} ({})", fields.join(", ")) };
+        page.pair(level + 1, &text(&volume["name"]), value);
     }
 }
 
 fn placement(page: &mut Page, spec: &Value) {
     page.pair(0, "Node-Selectors", labels_text(&spec["nodeSelector"]));
-    let tolerations = spec["tolerations"].as_array().into_iter().flatten();
-    page.lines(
-        0,
-        "Tolerations",
-        tolerations.map(|toleration| {
-            let key = match text(&toleration["key"]) {
-                key if key.is_empty() => "every taint".to_owned(),
-                key => key,
-            };
-            let value = match text(&toleration["value"]) {
-                value if value.is_empty() => String::new(),
-                value => format!("={value}"),
-            };
-            let effect = match text(&toleration["effect"]) {
-                effect if effect.is_empty() => String::new(),
-                effect => format!(":{effect}"),
-            };
-            let time = toleration["tolerationSeconds"].as_i64().map(|seconds| format!(" for {seconds}s"));
-            format!("{key}{value}{effect}{}", time.unwrap_or_default())
-        }),
-    );
+    let tolerations = items(&spec["tolerations"]).iter().map(|toleration| {
+        let key = text_or(&toleration["key"], "every taint");
+        let value = prefixed("=", &toleration["value"]);
+        let effect = prefixed(":", &toleration["effect"]);
+        let time = toleration["tolerationSeconds"].as_i64().map(|seconds| format!(" for {seconds}s"));
+        format!("{key}{value}{effect}{}", time.unwrap_or_default())
+    });
+    page.lines(0, "Tolerations", tolerations);
 }

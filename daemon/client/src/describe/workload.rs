@@ -64,17 +64,9 @@ pub(crate) fn describe_replica_set(page: &mut Page, set: &Value, pods: &[Value])
     let (current, desired) = (count(&set["status"]["replicas"]), count(&set["spec"]["replicas"]));
     page.pair(0, "Replicas", format!("{current} current / {desired} desired"));
     let in_phase = |phase: &str| pods.iter().filter(|pod| pod["status"]["phase"] == phase).count();
-    page.pair(
-        0,
-        "Pods Status",
-        format!(
-            "{} Running / {} Waiting / {} Succeeded / {} Failed",
-            in_phase("Running"),
-            in_phase("Pending"),
-            in_phase("Succeeded"),
-            in_phase("Failed"),
-        ),
-    );
+    let [running, waiting, succeeded, failed] = ["Running", "Pending", "Succeeded", "Failed"].map(in_phase);
+    let counts = format!("{running} Running / {waiting} Waiting / {succeeded} Succeeded / {failed} Failed");
+    page.pair(0, "Pods Status", counts);
     template(page, &set["spec"]["template"]);
     page.conditions(&set["status"]["conditions"]);
 }
