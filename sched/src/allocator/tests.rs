@@ -11,7 +11,7 @@ fn write(store: &mut Store, name: &str, mut spec: Value) -> Result<Value, String
     let before = store.get(&key).map(|object| object.value()["spec"].clone()).unwrap_or_default();
     allocate(store, &key, &before, &mut spec).map_err(|refusal| refusal.to_string())?;
     let value = json!({"metadata": {"name": name}, "spec": spec});
-    store.apply(&Write::Put { key, value, expect, intent: None }.into()).unwrap();
+    store.apply(&Write::put(key, value, expect).into()).unwrap();
     Ok(spec)
 }
 
@@ -86,7 +86,7 @@ fn a_number_that_is_named_is_had_or_refused_in_kubernetes_words() {
 fn a_service_that_is_made_anew_is_found_where_it_was() {
     let mut store = Store::default();
     let first = write(&mut store, "a", web("NodePort")).unwrap();
-    let gone = Write::Delete { key: key("a"), expect: Expect::Present, intent: None };
+    let gone = Write::delete(key("a"), Expect::Present);
     store.apply(&gone.into()).unwrap();
     assert_eq!(write(&mut store, "a", web("NodePort")).unwrap(), first);
     assert_ne!(write(&mut store, "b", web("NodePort")).unwrap()["clusterIP"], first["clusterIP"]);

@@ -96,7 +96,7 @@ fn create(
     }
     let bound = claim.edit(|claim| link(claim, &mut volume));
     let key = Key::new(VOLUMES, "", name);
-    vec![Write::Put { key, value: volume, expect: Expect::Absent, intent: None }, bound]
+    vec![Write::put(key, volume, Expect::Absent), bound]
 }
 
 /// The node that holds a provisioned local volume.

@@ -58,8 +58,7 @@ pub(crate) fn delete_without(
 ) -> Option<Write> {
     let rest: Vec<&str> = finalizers(object).filter(|name| *name != finalizer).collect();
     if rest.is_empty() && grace_seconds(key, object, grace) == 0 {
-        let expect = Expect::Revision(object.revision());
-        return Some(Write::Delete { key: key.clone(), expect, intent: None });
+        return Some(Write::delete(key.clone(), Expect::Revision(object.revision())));
     }
     let mut write = delete(key, object, grace, now)?;
     if let Write::Put { value, .. } = &mut write {
@@ -79,8 +78,7 @@ fn delete_holding(
     let seconds = grace_seconds(key, object, grace);
     let held = finalizer.is_some() || is_held(key, object);
     if !held && seconds == 0 {
-        let expect = Expect::Uid(object.uid().to_owned());
-        return Some(Write::Delete { key: key.clone(), expect, intent: None });
+        return Some(Write::delete(key.clone(), Expect::Uid(object.uid().to_owned())));
     }
     let marked = object.is_terminating();
     let before = metadata(object, "deletionGracePeriodSeconds").as_i64();
@@ -109,8 +107,7 @@ fn delete_holding(
 /// finalizer holds it, is left in a final phase for whoever holds it to see.
 pub fn finish(key: &Key, object: &Object) -> Option<Write> {
     if !is_held(key, object) {
-        let expect = Expect::Uid(object.uid().to_owned());
-        return Some(Write::Delete { key: key.clone(), expect, intent: None });
+        return Some(Write::delete(key.clone(), Expect::Uid(object.uid().to_owned())));
     }
     if object.is_finished() {
         return None;
@@ -129,8 +126,7 @@ pub fn without_finalizer(key: &Key, object: &Object, finalizer: &str) -> Option<
     let rest: Vec<&str> = finalizers(object).filter(|name| *name != finalizer).collect();
     let waits_for_agent = key.resource == PODS && is_bound(object) && !object.is_finished();
     if rest.is_empty() && object.is_terminating() && !waits_for_agent && !holds_namespace(key, object) {
-        let expect = Expect::Revision(object.revision());
-        return Some(Write::Delete { key: key.clone(), expect, intent: None });
+        return Some(Write::delete(key.clone(), Expect::Revision(object.revision())));
     }
     Some(edit_object(key, object, |value| set_list(value, &["metadata", "finalizers"], &rest)))
 }

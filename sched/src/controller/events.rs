@@ -53,10 +53,7 @@ impl Controller for EventCollector {
             *index < surplus || seen.as_ref().is_none_or(|seen| elapsed(now, seen) >= EVENT_TTL)
         });
         let writes: Vec<Write> = over
-            .map(|(_, (_, key, uid))| {
-                let expect = Expect::Uid((*uid).to_owned());
-                Write::Delete { key: key.clone(), expect, intent: None }
-            })
+            .map(|(_, (_, key, uid))| Write::delete(key.clone(), Expect::Uid((*uid).to_owned())))
             .collect();
         let mut plan = Plan::default();
         writes.chunks(BATCH).for_each(|batch| plan.transaction(batch.to_vec()));

@@ -179,7 +179,7 @@ impl World {
         if !namespace.is_empty() {
             value["metadata"]["namespace"] = json!(namespace);
         }
-        self.txn(Write::Put { key: key.clone(), value, expect: Expect::Absent, intent: None }.into());
+        self.txn(Write::put(key.clone(), value, Expect::Absent).into());
         key
     }
 

@@ -60,7 +60,7 @@ impl<T> Loaded<T> {
 pub(crate) fn edit_object(key: &Key, object: &Object, edit: impl FnOnce(&mut Value)) -> Write {
     let mut value = object.value().clone();
     edit(&mut value);
-    Write::Put { key: key.clone(), value, expect: Expect::Revision(object.revision()), intent: None }
+    Write::put(key.clone(), value, Expect::Revision(object.revision()))
 }
 
 /// Creates an object, if its name is free.
@@ -71,7 +71,7 @@ where
     let metadata = object.metadata();
     let namespace = metadata.namespace.clone().unwrap_or_default();
     let key = Key::new(resource_of::<T>(), namespace, metadata.name.clone().unwrap_or_default());
-    Write::Put { key, value: to_json(object), expect: Expect::Absent, intent: None }
+    Write::put(key, to_json(object), Expect::Absent)
 }
 
 pub(crate) fn to_json<T: Serialize>(value: &T) -> Value {

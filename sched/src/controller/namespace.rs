@@ -105,8 +105,7 @@ fn empty(store: &Store, key: &Key, object: &Object, now: &Time) -> Plan {
     if !held && rest.is_empty() {
         // Expecting the revision is not enough against something made in it meanwhile: the change that makes it
         // brings this controller back, which finds no namespace, and the API refuses to create in one that goes.
-        let expect = Expect::Revision(object.revision());
-        plan.write(Write::Delete { key: key.clone(), expect, intent: None });
+        plan.write(Write::delete(key.clone(), Expect::Revision(object.revision())));
     } else if finalizers.is_some_and(|all| all.len() > rest.len()) {
         plan.write(edit_object(key, object, |value| set(value, &["spec", "finalizers"], json!(rest))));
     }

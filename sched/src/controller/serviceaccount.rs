@@ -124,7 +124,7 @@ mod tests {
         }
         let account = Key::of::<ServiceAccount>("default", DEFAULT);
         let first = world.store.get(&account).unwrap().uid().to_owned();
-        let gone = Write::Delete { key: account.clone(), expect: Expect::Present, intent: None };
+        let gone = Write::delete(account.clone(), Expect::Present);
         world.store.apply(&gone.into()).unwrap();
         let map = Key::of::<ConfigMap>("default", ROOT_CA.0);
         let object = world.store.get(&map).unwrap().clone();

@@ -134,7 +134,7 @@ mod tests {
     }
 
     fn put(world: &mut World, key: &Key, value: Value) {
-        let write = Write::Put { key: key.clone(), value, expect: Expect::Any, intent: None };
+        let write = Write::put(key.clone(), value, Expect::Any);
         world.store.apply(&write.into()).unwrap();
     }
 
@@ -187,7 +187,7 @@ mod tests {
         assert!(world.store.get(&key).is_none());
         put(&mut world, &key, secret);
         reconcile(&mut world);
-        let gone = Write::Delete { key: account_key, expect: Expect::Present, intent: None };
+        let gone = Write::delete(account_key, Expect::Present);
         world.store.apply(&gone.into()).unwrap();
         reconcile(&mut world);
         assert!(world.store.get(&key).is_none());

@@ -138,8 +138,8 @@ pub fn publish(store: &Store, node: &str, own: &BTreeMap<&str, &Build>) -> Vec<W
         let key = Key::new(BUILDS, "", tag);
         let expect = store.get(&key).map_or(Expect::Absent, |object| Expect::Revision(object.revision()));
         (after != *before).then(|| match after.is_empty() {
-            true => Write::Delete { key, expect, intent: None },
-            false => Write::Put { key, value: serde_json::json!(after), expect, intent: None },
+            true => Write::delete(key, expect),
+            false => Write::put(key, serde_json::json!(after), expect),
         })
     });
     writes.collect()

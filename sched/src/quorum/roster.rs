@@ -160,12 +160,7 @@ mod tests {
         let mut store = Store::default();
         assert_eq!(Roster::of(&store), None);
         let roster = roster("a b").next(&set("a"), |_| false).unwrap().evicting("b", "bob");
-        let write = crate::state::Write::Put {
-            key: Roster::key(),
-            value: roster.object(),
-            expect: crate::state::Expect::Absent,
-            intent: None,
-        };
+        let write = crate::state::Write::put(Roster::key(), roster.object(), crate::state::Expect::Absent);
         let applied = store.apply(&write.into()).unwrap();
         assert_eq!(Roster::of(&store), Some((roster, applied.revision)));
     }

@@ -46,5 +46,5 @@ pub fn record_merge(old: &Store, current: &Store) -> Option<Txn> {
     }
     epochs.insert(old.revision().epoch(), old.revision());
     let expect = current.get(&key()).map_or(Expect::Absent, |record| Expect::Revision(record.revision()));
-    Some(Write::Put { key: key(), value: serde_json::json!(epochs), expect, intent: None }.into())
+    Some(Write::put(key(), serde_json::json!(epochs), expect).into())
 }

@@ -43,12 +43,8 @@ pub(crate) fn carry(old: &Store, current: &Store, pod: &Loaded<Pod>) -> Option<W
         return None;
     }
     if current.get(&pod.key).is_none() {
-        return may_restore(current, &pod.key, &pod.object).then(|| Write::Put {
-            key: pod.key.clone(),
-            value: pod.object.value().clone(),
-            expect: Expect::Absent,
-            intent: None,
-        });
+        return may_restore(current, &pod.key, &pod.object)
+            .then(|| Write::put(pod.key.clone(), pod.object.value().clone(), Expect::Absent));
     }
     let same = Loaded::<Pod>::get(current, &pod.key).filter(|same| same.object.uid() == pod.object.uid())?;
     (outcome(&same) < outcome(pod) && !pods::is_terminating(&same)).then(|| {

@@ -108,5 +108,5 @@ fn put(current: &Store, key: &Key, value: Value) -> Option<Write> {
         Some(same) => Expect::Revision(same.revision()),
         None => Expect::Absent,
     };
-    Some(Write::Put { key: key.clone(), value, expect, intent: None })
+    Some(Write::put(key.clone(), value, expect))
 }

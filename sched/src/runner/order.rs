@@ -93,7 +93,7 @@ mod tests {
     }
 
     fn txn(name: &str) -> Txn {
-        Write::Delete { key: key(name), expect: Expect::Any, intent: None }.into()
+        Write::delete(key(name), Expect::Any).into()
     }
 
     async fn carried_out(txns: &[&str]) -> (Vec<String>, Vec<String>, Result<(), String>) {

@@ -20,7 +20,7 @@ fn reasons(world: &mut World, reason: &str) -> Vec<String> {
 }
 
 fn remove(world: &mut World, key: Key) {
-    world.txn(Write::Delete { key, expect: Expect::Any, intent: None }.into());
+    world.txn(Write::delete(key, Expect::Any).into());
 }
 
 #[test]

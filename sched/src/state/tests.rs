@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 fn put(name: &str, value: &str, expect: Expect) -> Write {
     let key = Key::new(Resource::fixed("configmaps"), "default", name);
     let value = json!({"metadata": {"name": name, "uid": name}, "data": {"v": value}});
-    Write::Put { key, value, expect, intent: None }
+    Write::put(key, value, expect)
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn who_waits_for_one_object_is_woken_by_nothing_else() {
     assert_eq!(woken("another", &write(put("b", "1", Expect::Any))), None);
     assert_eq!(woken("it comes", &write(put("a", "1", Expect::Any))), at(Some(Revision(2))));
     assert_eq!(woken("it changes", &write(put("a", "2", Expect::Any))), at(Some(Revision(3))));
-    let delete = Write::Delete { key: key.clone(), expect: Expect::Any, intent: None };
+    let delete = Write::delete(key.clone(), Expect::Any);
     assert_eq!(woken("it goes", &write(delete)), at(None));
     let lineage = Lineage { group: "other".into(), epoch: 1 };
     let moved = woken("another group", &|store| store.found(lineage.clone()));

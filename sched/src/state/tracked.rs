@@ -89,7 +89,7 @@ mod tests {
         world.create::<Secret>("default", "b", json!({"metadata": {}}));
         assert_eq!(Vec::from_iter(&tracked.current(&world.store).0), ["b"]);
         assert_eq!(Vec::from_iter(tracked.panicked(&world.store).keys()), [&broken]);
-        world.txn(Write::Delete { key: broken, expect: Expect::Any, intent: None }.into());
+        world.txn(Write::delete(broken, Expect::Any).into());
         assert!(tracked.panicked(&world.store).is_empty());
     }
 }

@@ -48,6 +48,16 @@ pub enum Write {
 }
 
 impl Write {
+    /// A [`Write::Put`] that adopts no intent.
+    pub fn put(key: Key, value: Value, expect: Expect) -> Self {
+        Self::Put { key, value, expect, intent: None }
+    }
+
+    /// A [`Write::Delete`] that adopts no intent.
+    pub fn delete(key: Key, expect: Expect) -> Self {
+        Self::Delete { key, expect, intent: None }
+    }
+
     /// The key of the object that it changes.
     pub fn key(&self) -> &Key {
         match self {

@@ -38,12 +38,7 @@ impl Records<'_> {
         let Volume { handle, capacity, claim } = Volume::of(volume)?;
         let is_empty = self.tree(&handle).usage().files == 0 && self.snapshots(&handle).is_empty();
         let deleted = DeletedVolume { handle, claim: claim?, capacity, deleted_ns: now_ns };
-        (!is_empty).then(|| Write::Put {
-            key: key(&deleted.handle),
-            value: encode(&deleted),
-            expect: Expect::Any,
-            intent: None,
-        })
+        (!is_empty).then(|| Write::put(key(&deleted.handle), encode(&deleted), Expect::Any))
     }
 
     /// The write that goes with bringing a deleted volume back, if a claim in this namespace may.

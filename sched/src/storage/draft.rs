@@ -49,10 +49,8 @@ impl Draft {
         let writes = self.edited.into_iter().filter_map(|(key, before)| {
             let expect = before.map_or(Expect::Absent, Expect::Revision);
             match self.snapshot.slot(&key) {
-                Some(object) => {
-                    Some(Write::Put { key, value: object.decoded().into_owned(), expect, intent: None })
-                }
-                None => before.map(|_| Write::Delete { key, expect, intent: None }),
+                Some(object) => Some(Write::put(key, object.decoded().into_owned(), expect)),
+                None => before.map(|_| Write::delete(key, expect)),
             }
         });
         let mut writes: Vec<Write> = writes.collect();

@@ -70,7 +70,7 @@ impl Records<'_> {
     /// The write that deletes a record if it is still as it is here.
     pub(super) fn deletion(self, key: Key) -> Option<Write> {
         let expect = Expect::Revision(self.0.slot(&key)?.revision());
-        Some(Write::Delete { key, expect, intent: None })
+        Some(Write::delete(key, expect))
     }
 }
 

@@ -112,8 +112,8 @@ impl<'a> Records<'a> {
         let mut holders = self.holders(hash).filter(|holders| holders.contains(&node))?;
         holders.retain(|holder| *holder != node);
         Some(match holders.is_empty() {
-            true => Write::Delete { key, expect, intent: None },
-            false => Write::Put { key, value: encode(&holders), expect, intent: None },
+            true => Write::delete(key, expect),
+            false => Write::put(key, encode(&holders), expect),
         })
     }
 }

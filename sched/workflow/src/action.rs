@@ -201,11 +201,7 @@ fn retry(records: Records, run: &mut Run, restart: &str, now: i64) -> Result<Vec
     let mut writes = Vec::new();
     for node in nodes.iter().filter(|node| stale.contains(node.path.as_str())) {
         run.totals.replace(Some(node), None);
-        writes.push(Write::Delete {
-            key: records.node_key(&node.path),
-            expect: Expect::Present,
-            intent: None,
-        });
+        writes.push(Write::delete(records.node_key(&node.path), Expect::Present));
     }
     let Run { retries, outputs, totals, .. } = std::mem::take(run);
     *run = Run { started: now, retries: retries + 1, outputs, totals, ..Run::default() };

@@ -72,11 +72,7 @@ fn merge_records(theirs: Records, ours: Records) -> Vec<Write> {
     if they_retried {
         for node in ours.nodes().iter().filter(|node| node.phase != Phase::Succeeded || node.in_exit) {
             run.totals.replace(Some(node), None);
-            writes.push(Write::Delete {
-                key: ours.node_key(&node.path),
-                expect: Expect::Present,
-                intent: None,
-            });
+            writes.push(Write::delete(ours.node_key(&node.path), Expect::Present));
         }
         writes.push(ours.put_run(&Run {
             retries: their_run.retries,

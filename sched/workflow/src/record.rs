@@ -424,5 +424,5 @@ impl<'a> Records<'a> {
 /// Writes an object, expecting it to be as the store has it now.
 pub(crate) fn replace(store: &Store, key: Key, value: Value) -> Write {
     let expect = store.get(&key).map_or(Expect::Absent, |object| Expect::Revision(object.revision()));
-    Write::Put { key, value, expect, intent: None }
+    Write::put(key, value, expect)
 }

@@ -15,9 +15,7 @@ fn lost(ops: Vec<Op>, annotations: Value) -> bool {
     let mut store = Store::default();
     let value = json!({"metadata": {"annotations": annotations}});
     let key = Key::of::<ConfigMap>("default", "a");
-    store
-        .apply(&Write::Put { key, value, expect: Expect::Any, intent: None }.into())
-        .expect("the write has no precondition");
+    store.apply(&Write::put(key, value, Expect::Any).into()).expect("the write has no precondition");
     Record { ops }.lost(&store, |_| false).is_some()
 }
 

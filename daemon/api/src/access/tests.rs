@@ -21,7 +21,7 @@ fn rule(rule: Value) -> PolicyRule {
 fn put(store: &mut Store, plural: &str, namespace: &str, name: &str, mut object: Value) {
     object["metadata"] = json!({"name": name, "namespace": namespace, "uid": name});
     let key = Key::new(Resource::new(super::GROUP, plural), namespace, name);
-    store.apply(&Write::Put { key, value: object, expect: Expect::Any, intent: None }.into()).unwrap();
+    store.apply(&Write::put(key, object, Expect::Any).into()).unwrap();
 }
 
 fn user(name: &str, groups: &[&str]) -> User {

@@ -182,11 +182,7 @@ async fn a_service_accounts_token_says_who_it_is_and_ends_with_it() {
     let bound = ask(json!({"boundObjectRef": reference(&pod["metadata"]["uid"])})).await.json();
     let bound = bound["status"]["token"].as_str().unwrap().to_owned();
     assert!(server.user(&bound).await.is_some());
-    let gone = Write::Delete {
-        key: Key::new(Resource::fixed("pods"), "default", "p"),
-        expect: Expect::Present,
-        intent: None,
-    };
+    let gone = Write::delete(Key::new(Resource::fixed("pods"), "default", "p"), Expect::Present);
     server.view.write(|store| store.apply(&gone.into())).unwrap();
     assert_eq!((server.user(&bound).await, server.user(&token).await.is_some()), (None, true));
     server.call_as(TOKEN, "DELETE", &format!("{ACCOUNTS}/bot"), "", Body::empty()).await;

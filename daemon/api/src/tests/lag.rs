@@ -87,9 +87,8 @@ impl Node {
     /// Brings the replica up to date, with the offline writes too.
     fn catch_up(&self) {
         let kept = std::mem::take(&mut *self.server.documents.kept.lock().unwrap());
-        let kept = kept.into_iter().map(|(key, value)| {
-            Txn::from(Write::Put { key, value: value.unwrap(), expect: Expect::Any, intent: None })
-        });
+        let kept =
+            kept.into_iter().map(|(key, value)| Txn::from(Write::put(key, value.unwrap(), Expect::Any)));
         let kept: Vec<_> = kept.collect();
         kept.iter().for_each(|txn| _ = self.leader.store.lock().unwrap().apply(txn));
         for txn in self.leader.undelivered.lock().unwrap().drain(..).chain(kept) {
@@ -162,11 +161,7 @@ async fn what_another_node_has_committed_is_not_reported_missing() {
     for (resource, namespace, name) in [("configmaps", "default", "a"), ("namespaces", "", "lab")] {
         let key = Key::new(Resource::fixed(resource), namespace, name);
         let value = json!({"metadata": {"name": name, "uid": name}});
-        node.leader
-            .propose(Write::Put { key, value, expect: Expect::Any, intent: None }.into())
-            .await
-            .unwrap()
-            .unwrap();
+        node.leader.propose(Write::put(key, value, Expect::Any).into()).await.unwrap().unwrap();
     }
     let by_name = format!("{MAPS}?fieldSelector=metadata.name%3Da");
     for (method, path) in

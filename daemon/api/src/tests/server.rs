@@ -248,7 +248,7 @@ impl Server {
 
     /// Plays a controller: stores a new object as it is, without the API's defaults and checks.
     pub(crate) fn insert(&self, key: Key, value: Value) {
-        let write = Write::Put { key, value, expect: Expect::Absent, intent: None };
+        let write = Write::put(key, value, Expect::Absent);
         self.view.write(|store| store.apply(&write.into())).unwrap();
     }
 
@@ -296,7 +296,7 @@ impl Server {
                     pods.map(|(key, _)| key).collect()
                 });
                 for key in ended {
-                    let write = Write::Delete { key, expect: Expect::Present, intent: None };
+                    let write = Write::delete(key, Expect::Present);
                     view.write(|store| store.apply(&write.into())).unwrap();
                 }
                 if bell.changed().await.is_err() {

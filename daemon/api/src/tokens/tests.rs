@@ -15,7 +15,7 @@ fn put(view: &View, plural: &'static str, namespace: &str, name: &str, uid: &str
     let key = Key::new(Resource::fixed(plural), namespace, name);
     let mut value = rest;
     value["metadata"] = json!({"name": name, "namespace": namespace, "uid": uid});
-    let write = Write::Put { key: key.clone(), value, expect: Expect::Any, intent: None };
+    let write = Write::put(key.clone(), value, Expect::Any);
     view.write(|store| store.apply(&write.into())).unwrap();
     key
 }
@@ -108,7 +108,7 @@ fn a_service_accounts_token_ends_with_what_it_is_bound_to() {
     assert!(keeper.review(&for_others, &["vault"]).is_some());
 
     let delete = |key: Key| {
-        let write = Write::Delete { key, expect: Expect::Present, intent: None };
+        let write = Write::delete(key, Expect::Present);
         view.write(|store| store.apply(&write.into())).unwrap();
     };
     delete(pod);

@@ -168,7 +168,7 @@ fn modes_decide_what_happens_to_running_and_new_pods() {
         };
         let value = json!({"spec": spec, "status": {"recommendation": scaler.status.recommendation}});
         let key = Key::new(AUTOSCALERS, "default", "web");
-        world.store.apply(&Write::Put { key, value, expect: Expect::Absent, intent: None }.into()).unwrap();
+        world.store.apply(&Write::put(key, value, Expect::Absent).into()).unwrap();
         let mut born = pod.clone();
         complete(&world.store, &mut born);
         assert_eq!((outcome, born != pod), (running, new), "{mode}");

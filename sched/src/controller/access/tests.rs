@@ -43,7 +43,7 @@ fn a_role_of_ones_own_becomes_part_of_those_that_it_names_and_leaves_them_again(
     for name in ["view", "edit", "admin"] {
         assert!(allows(&role(&world, name), "list", "geese"), "{name}");
     }
-    let gone = Write::Delete { key: geese, expect: Expect::Present, intent: None };
+    let gone = Write::delete(geese, Expect::Present);
     world.txn(gone.into());
     world.run();
     for name in ["view", "edit", "admin"] {
@@ -56,7 +56,7 @@ fn what_was_deleted_comes_back_and_what_people_made_their_own_stays() {
     let mut world = World::new(3);
     world.run();
     let key = |name: &str| Key::of::<ClusterRole>("", name);
-    let gone = Write::Delete { key: key("system:discovery"), expect: Expect::Present, intent: None };
+    let gone = Write::delete(key("system:discovery"), Expect::Present);
     world.txn(gone.into());
     let own = world.store.get(&key("system:basic-user")).unwrap().clone();
     let edited = edit_object(&key("system:basic-user"), &own, |value| {

@@ -76,7 +76,7 @@ fn objects_go_before_their_definition_and_finalizers_are_waited_for() {
         let finalizers = if name == "b" { json!(["x.io/y"]) } else { json!([]) };
         let value = json!({"apiVersion": "example.com/v1", "kind": "CronTab",
             "metadata": {"name": name, "namespace": "default", "uid": name, "finalizers": finalizers}});
-        world.txn(Write::Put { key: key.clone(), value, expect: Expect::Absent, intent: None }.into());
+        world.txn(Write::put(key.clone(), value, Expect::Absent).into());
         objects.push(key);
     }
     world.delete(&definition);

@@ -54,7 +54,7 @@ fn restore(job: &Loaded<Job>) -> Write {
         unset(&mut value, &["status", "succeeded"]);
         unset(&mut value, &["status", "failed"]);
     }
-    Write::Put { key: job.key.clone(), value, expect: Expect::Absent, intent: None }
+    Write::put(job.key.clone(), value, Expect::Absent)
 }
 
 fn pods_of<'a>(store: &'a Store, job: &'a Loaded<Job>) -> impl Iterator<Item = Loaded<Pod>> {

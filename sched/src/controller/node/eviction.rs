@@ -268,8 +268,7 @@ pub(crate) fn is_remade(pod: &Pod) -> bool {
 /// stays, Failed, so that its user learns what became of it.
 pub(super) fn lose(pod: &Loaded<Pod>, reason: &str, why: &str, now: &Time) -> Plan {
     let mut plan = Plan::default();
-    let expect = Expect::Uid(pod.object.uid().to_owned());
-    let removal = Write::Delete { key: pod.key.clone(), expect, intent: None };
+    let removal = Write::delete(pod.key.clone(), Expect::Uid(pod.object.uid().to_owned()));
     // What a Job holds a pod for is counting, and a lost pod is not counted. Any other holder is waited for.
     let held = deletion::finalizers(&pod.object).any(|name| name != TRACKING);
     if pods::is_finished(pod) {

@@ -397,8 +397,7 @@ fn remove(
         // An identity on it is not free yet, and its Node says where it may still run.
         return plan;
     }
-    let expect = Expect::Uid(node.object.uid().to_owned());
-    plan.write(Write::Delete { key: node.key.clone(), expect, intent: None });
+    plan.write(Write::delete(node.key.clone(), Expect::Uid(node.object.uid().to_owned())));
     let message = format!("Node {} {why}", node.key.name);
     plan.events.push(Note::normal(&node.key, NAME, "RemovingNode", message));
     plan

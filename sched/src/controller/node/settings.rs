@@ -77,15 +77,12 @@ fn is_recorded(store: &Store, node: &Loaded<Node>) -> bool {
 
 /// The writes that bring the records in line with the Nodes.
 pub(super) fn record(store: &Store) -> Vec<Write> {
-    let edited = shutdown::all(store).filter(|node| !is_recorded(store, node)).map(|node| Write::Put {
-        key: record_key(&node),
-        value: to_json(&Settings::of(&node)),
-        expect: Expect::Any,
-        intent: None,
-    });
+    let edited = shutdown::all(store)
+        .filter(|node| !is_recorded(store, node))
+        .map(|node| Write::put(record_key(&node), to_json(&Settings::of(&node)), Expect::Any));
     let unused =
         store.list(&RECORDS, None).filter(|(key, _)| store.get(&Key::of::<Node>("", &key.name)).is_none());
-    edited.chain(unused.map(|(key, _)| Write::Delete { key, expect: Expect::Any, intent: None })).collect()
+    edited.chain(unused.map(|(key, _)| Write::delete(key, Expect::Any))).collect()
 }
 
 pub(crate) fn merge(old: &Store, current: &Store) -> Vec<Txn> {
@@ -131,5 +128,5 @@ fn restore(old: &Store, current: &Store, node: &Loaded<Node>) -> Option<Write> {
         return None;
     }
     let value = object::switched_off(node, shutdown::last_seen(node)?);
-    Some(Write::Put { key: node.key.clone(), value, expect: Expect::Absent, intent: None })
+    Some(Write::put(node.key.clone(), value, Expect::Absent))
 }

@@ -26,7 +26,7 @@ fn id(index: u64) -> Id {
 fn entry(index: u64, bytes: usize) -> Entry {
     let key = Key::new(Resource::fixed("configmaps"), "default", "x");
     let value = serde_json::json!({"data": "x".repeat(bytes)});
-    let put = Write::Put { key, value, expect: Expect::Any, intent: None };
+    let put = Write::put(key, value, Expect::Any);
     Entry { log_id: id(index), payload: EntryPayload::Normal(Batch { txns: Arc::new(vec![put.into()]) }) }
 }
 

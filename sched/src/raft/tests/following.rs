@@ -48,7 +48,7 @@ async fn a_follower_gets_the_state_and_then_every_change() {
     for n in 0..100 {
         write(&group, &format!("x{n}")).await;
     }
-    let gone = Write::Delete { key: key("x7"), expect: Expect::Any, intent: None };
+    let gone = Write::delete(key("x7"), Expect::Any);
     let mut last = group.propose(gone.into()).await.unwrap().unwrap();
     reached(&follower, last.revision).await;
     assert_eq!(content(&follower), content(&voter));

@@ -257,7 +257,7 @@ pub(super) fn key(name: &str) -> Key {
 
 pub(super) fn put(name: &str, value: &str) -> Txn {
     let value = serde_json::json!({"metadata": {"name": name, "uid": name}, "data": {"v": value}});
-    Write::Put { key: key(name), value, expect: Expect::Any, intent: None }.into()
+    Write::put(key(name), value, Expect::Any).into()
 }
 
 /// Writes as a client does: what is not answered, because a busy disk held up the quorum, is sent again.

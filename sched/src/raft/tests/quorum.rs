@@ -135,7 +135,7 @@ async fn a_refusal_is_an_answer_and_changes_nothing() {
     let group = bench.found("a").await;
     let first = write(&group, "x").await;
     let value = serde_json::json!({"metadata": {"name": "x"}});
-    let again = Write::Put { key: key("x"), value, expect: Expect::Absent, intent: None };
+    let again = Write::put(key("x"), value, Expect::Absent);
     let refused = group.propose(again.into()).await.unwrap().unwrap_err();
     assert_eq!(refused, crate::state::Refused::AlreadyExists(key("x")));
     assert_eq!(bench.views["a"].revision(), first.revision);

@@ -12,7 +12,7 @@ const VOLUME: &str = "pvc-1";
 
 fn put(store: &mut Store, resource: &'static str, namespace: &str, name: &str, value: Value) -> Key {
     let key = Key::new(Resource::fixed(resource), namespace, name);
-    store.apply(&Write::Put { key: key.clone(), value, expect: Expect::Any, intent: None }.into()).unwrap();
+    store.apply(&Write::put(key.clone(), value, Expect::Any).into()).unwrap();
     key
 }
 
@@ -314,7 +314,7 @@ fn only_unreferenced_records_are_garbage() {
     remove(&mut store, "copy");
     let [Garbage::Record(key, revision)] = &garbage(&store)[..] else { panic!("one piece is unused") };
     write_piece(&mut store, "again", 1, 1000).unwrap();
-    let sweep = Write::Delete { key: key.clone(), expect: Expect::Revision(*revision), intent: None };
+    let sweep = Write::delete(key.clone(), Expect::Revision(*revision));
     assert!(store.apply(&sweep.into()).is_err(), "the piece is in use again");
 }
 

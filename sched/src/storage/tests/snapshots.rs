@@ -118,8 +118,7 @@ fn a_deleted_volume_is_kept_and_is_either_restored_or_purged() {
     take(&mut store, "monday", 1);
     let key = Key::new(crate::claims::VOLUMES, "", VOLUME);
     let keep = |store: &Store| Records(store.objects()).keep_files(store.get(&key).unwrap(), 5);
-    let writes =
-        vec![keep(&store).unwrap(), Write::Delete { key: key.clone(), expect: Expect::Any, intent: None }];
+    let writes = vec![keep(&store).unwrap(), Write::delete(key.clone(), Expect::Any)];
     apply(&mut store, writes);
     assert_eq!(garbage(&store), []);
 

@@ -64,11 +64,7 @@ impl Controller for WorkflowController {
         if key.resource != WORKFLOWS {
             // A record whose Workflow was deleted with `--cascade=orphan`.
             if records.workflow.owner_uids().next().is_none() {
-                plan.write(Write::Delete {
-                    key: key.clone(),
-                    expect: Expect::Revision(records.workflow.revision()),
-                    intent: None,
-                });
+                plan.write(Write::delete(key.clone(), Expect::Revision(records.workflow.revision())));
             }
             return plan;
         }

@@ -128,7 +128,7 @@ impl Pass<'_> {
         }
         let idle = stored().filter(|(key, _)| !self.objects.contains_key(key));
         if let Some((key, _)) = idle.min_by_key(|(_, record)| record.revision()) {
-            self.constants.insert(key.clone(), Write::Delete { key, expect: Expect::Present, intent: None });
+            self.constants.insert(key.clone(), Write::delete(key, Expect::Present));
         }
     }
 }

@@ -136,11 +136,11 @@ impl Cluster {
     }
 
     pub(crate) fn put(&mut self, key: Key, value: Value) {
-        self.store.apply(&Write::Put { key, value, expect: Expect::Any, intent: None }.into()).unwrap();
+        self.store.apply(&Write::put(key, value, Expect::Any).into()).unwrap();
     }
 
     pub(crate) fn remove(&mut self, key: Key) {
-        self.store.apply(&Write::Delete { key, expect: Expect::Any, intent: None }.into()).unwrap();
+        self.store.apply(&Write::delete(key, Expect::Any).into()).unwrap();
     }
 
     /// Updates `w` as a client would.

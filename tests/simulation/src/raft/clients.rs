@@ -123,7 +123,7 @@ fn put(key: &Key, value: u64, expect: Expect, id: TxnId) -> Txn {
         "metadata": {"name": key.name, "uid": key.name},
         "data": {"v": value.to_string()},
     });
-    let write = Write::Put { key: key.clone(), value: object, expect, intent: None };
+    let write = Write::put(key.clone(), object, expect);
     Txn { id: Some(id), writes: vec![write] }
 }
 

@@ -67,8 +67,7 @@ fn apply(store: &mut Store, entry: &Entry, bug: Bug) -> Vec<Result<Applied, Refu
         }
         Content::Txns(txns) => txns.iter().map(|txn| store.apply(txn)).collect(),
         Content::Roster(roster) => {
-            let write =
-                Write::Put { key: Roster::key(), value: roster.object(), expect: Expect::Any, intent: None };
+            let write = Write::put(Roster::key(), roster.object(), Expect::Any);
             vec![store.apply(&write.into())]
         }
         Content::Founding | Content::Blank | Content::Voters(_) | Content::Write => Vec::new(),

@@ -174,7 +174,7 @@ mod tests {
             .map(|(name, port)| {
                 let value = pod(name, json!([{"name": "ui", "containerPort": port}]));
                 let key = Key::new(Resource::fixed("pods"), "x", name);
-                let put = Write::Put { key: key.clone(), value, expect: Expect::Any, intent: None };
+                let put = Write::put(key.clone(), value, Expect::Any);
                 store.apply(&put.into()).unwrap();
                 store.get(&key).unwrap().clone()
             })

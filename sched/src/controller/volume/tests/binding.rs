@@ -141,7 +141,7 @@ fn a_served_claim_needs_no_class_and_is_mounted_only_on_nodes_that_can() {
         let labels = json!({SHARED_VOLUMES_LABEL: is_allowed.to_string()});
         let key = Key::new(crate::state::Resource::fixed("nodes"), "", "n");
         let value = json!({"metadata": {"name": "n", "labels": labels}});
-        let put = crate::state::Write::Put { key, value, expect: crate::state::Expect::Any, intent: None };
+        let put = crate::state::Write::put(key, value, crate::state::Expect::Any);
         world.store.apply(&put.into()).unwrap();
         assert_eq!(crate::scheduler::volume_allows_node(&world.store, &volume, "n"), is_allowed);
     }
