@@ -79,7 +79,7 @@ impl Controller for ApiServiceController {
         plan.transaction(missing.map(|(name, one)| create(&one.object(store, name, now))).collect());
         for (key, object) in store.list(&resource_of::<APIService>(), None) {
             if object.label(MANAGED).is_some() && !wanted.contains_key(&key.name) {
-                plan.writes.extend(deletion::delete(&key, object, Grace::AsSpecified, now).map(Into::into));
+                plan.write_each(deletion::delete(&key, object, Grace::AsSpecified, now));
             }
         }
         plan

@@ -236,7 +236,7 @@ fn empty(store: &Store, key: &Key, object: &Object, now: &Time) -> Plan {
     let resource = Resource::new(group, plural);
     let mut left = store.list(&resource, None).peekable();
     if left.peek().is_none() || is_own_group(group) {
-        plan.writes.extend(deletion::without_finalizer(key, object, CLEANUP).map(Into::into));
+        plan.write_each(deletion::without_finalizer(key, object, CLEANUP));
         return plan;
     }
     let mut status = Status::of(object, now);
@@ -248,7 +248,7 @@ fn empty(store: &Store, key: &Key, object: &Object, now: &Time) -> Plan {
             plan.requeue(Duration::ZERO);
             break;
         }
-        plan.writes.extend(deletion::delete(&inner, object, Grace::AsSpecified, now).map(Into::into));
+        plan.write_each(deletion::delete(&inner, object, Grace::AsSpecified, now));
     }
     plan
 }

@@ -89,6 +89,11 @@ impl Plan {
         self.writes.push(write.into());
     }
 
+    /// Adds one transaction per write.
+    pub(crate) fn write_each(&mut self, writes: impl IntoIterator<Item = Write>) {
+        self.writes.extend(writes.into_iter().map(Txn::from));
+    }
+
     /// Adds a transaction of its own for `write`, on which nothing else in the plan rests, and what to tell when it has
     /// happened.
     pub fn write_apart(&mut self, write: Write, note: impl Into<Option<Note>>) {

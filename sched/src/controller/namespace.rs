@@ -93,8 +93,7 @@ fn empty(store: &Store, key: &Key, object: &Object, now: &Time) -> Plan {
             plan.requeue(Duration::ZERO);
             break;
         }
-        let write = deletion::delete(&inner, object, Grace::AsSpecified, now);
-        plan.writes.extend(write.map(Into::into));
+        plan.write_each(deletion::delete(&inner, object, Grace::AsSpecified, now));
     }
     if left > 0 {
         return plan;

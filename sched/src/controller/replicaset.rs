@@ -115,7 +115,7 @@ impl<O: Replicated> Controller for ReplicaController<O> {
 fn reconcile<O: Replicated>(store: &Store, owner: &Loaded<O>, wanted: &Wanted, now: &Time) -> Plan {
     let mut plan = Plan::default();
     let claimed = claim::<O, Pod>(store, owner, Some(&wanted.selector));
-    claimed.writes.into_iter().for_each(|write| plan.write(write));
+    plan.write_each(claimed.writes);
     let mut active: Vec<Loaded<Pod>> =
         claimed.dependents.into_iter().filter(|pod| pods::is_active(pod)).collect();
     let mut counts = count(owner, wanted, &active, now, &mut plan);

@@ -80,9 +80,7 @@ impl Controller for TokenController {
             }
             // As in Kubernetes: a token goes with its account.
             _ => {
-                deletion::delete(key, &secret.object, Grace::AsSpecified, now)
-                    .into_iter()
-                    .for_each(|write| plan.write(write));
+                plan.write_each(deletion::delete(key, &secret.object, Grace::AsSpecified, now));
                 return plan;
             }
         };

@@ -113,14 +113,14 @@ impl<'a> Work<'a> {
     }
 
     fn run(mut self) -> Plan {
-        std::mem::take(&mut self.history.writes).into_iter().for_each(|write| self.plan.write(write));
+        self.plan.write_each(std::mem::take(&mut self.history.writes));
         if let Some(revision) = self.history.creation.take()
             && !self.creations.add_revision(&revision, &mut self.plan)
         {
             return self.plan;
         }
         let claimed = claim::<DaemonSet, Pod>(self.store, self.owner, Some(&self.spec.selector));
-        claimed.writes.into_iter().for_each(|write| self.plan.write(write));
+        self.plan.write_each(claimed.writes);
         self.forget(&claimed.dependents);
         let before = self.plan.writes.len();
         let places = self.places(claimed.dependents);
@@ -147,8 +147,7 @@ impl<'a> Work<'a> {
         let is_live =
             |name: &str| hash_in(&self.owner.key.name, name).is_some_and(|hash| used.contains(hash));
         let limit = self.spec.revision_history_limit;
-        let forgotten = self.history.forget(limit, self.now, is_live);
-        forgotten.into_iter().for_each(|write| self.plan.write(write));
+        self.plan.write_each(self.history.forget(limit, self.now, is_live));
     }
 
     /// Every node that is there with its pods. What was made for a node that is gone goes, too, unless it is bound:

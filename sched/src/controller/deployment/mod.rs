@@ -57,7 +57,7 @@ impl Controller for DeploymentController {
         let Some(spec) = deployment.spec.clone() else { return Plan::default() };
         let claimed = claim::<Deployment, ReplicaSet>(store, &deployment, Some(&spec.selector));
         let mut plan = Plan::default();
-        claimed.writes.into_iter().for_each(|write| plan.write(write));
+        plan.write_each(claimed.writes);
         let work = Work::new(store, deployment, spec, claimed.dependents, now);
         plan.merge(work.run());
         plan

@@ -7,7 +7,7 @@ pub(super) mod scope;
 use super::deletion::{self, FOREGROUND, Grace, ORPHAN};
 use super::loaded::{edit_object, set_list};
 use super::{Controller, Plan};
-use crate::state::{Change, Key, Object, Store, Write};
+use crate::state::{Change, Key, Object, Store};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::Value;
 use std::sync::Arc;
@@ -108,7 +108,7 @@ fn collect(store: &Store, key: &Key, object: &Object, now: &Time) -> Plan {
         } else {
             deletion::delete(key, object, Grace::AsSpecified, now)
         };
-        write.into_iter().for_each(|write| plan.write(write));
+        plan.write_each(write);
     } else if living.len() < count {
         plan.write(edit_object(key, object, |value| {
             set_list(value, &["metadata", "ownerReferences"], &living)
@@ -121,18 +121,16 @@ fn collect(store: &Store, key: &Key, object: &Object, now: &Time) -> Plan {
 fn orphan_dependents(store: &Store, key: &Key, object: &Object) -> Plan {
     let mut plan = Plan::default();
     let uid = object.uid();
-    let mut writes: Vec<Write> = Vec::new();
     for dependent in store.owned_by(key, uid).take(BURST) {
         let Some(held) = store.get(dependent) else { continue };
         let rest: Vec<&Value> = owners(held).filter(|owner| owner["uid"] != uid).collect();
-        writes.push(edit_object(dependent, held, |value| {
+        plan.write(edit_object(dependent, held, |value| {
             set_list(value, &["metadata", "ownerReferences"], &rest)
         }));
     }
-    writes.into_iter().for_each(|write| plan.write(write));
     // The owner goes only when no dependent names it any more: otherwise they would be collected after it.
     if store.owned_by(key, uid).next().is_none() {
-        deletion::without_finalizer(key, object, ORPHAN).into_iter().for_each(|write| plan.write(write));
+        plan.write_each(deletion::without_finalizer(key, object, ORPHAN));
     }
     plan
 }
@@ -159,7 +157,7 @@ fn delete_dependents(store: &Store, key: &Key, object: &Object, now: &Time) -> P
             plan.requeue(Duration::ZERO);
         }
     } else {
-        deletion::without_finalizer(key, object, FOREGROUND).into_iter().for_each(|write| plan.write(write));
+        plan.write_each(deletion::without_finalizer(key, object, FOREGROUND));
     }
     plan
 }

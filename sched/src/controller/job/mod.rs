@@ -92,7 +92,7 @@ impl Controller for JobController {
         let (ledger, claimed) = (ledgers.of(&job), ledgers.claim(store, &job));
         let unsettled =
             || claimed.dependents.iter().cloned().chain(ledger.load_queued(store)).collect::<Vec<_>>();
-        claimed.writes.into_iter().for_each(|write| plan.write(write));
+        plan.write_each(claimed.writes);
         plan.merge(if pods::is_going(&job) {
             release(&unsettled())
         } else if is_finished(job.status.as_ref()) {
@@ -133,7 +133,7 @@ fn release_stray(store: &Store, key: &Key) -> Plan {
     let mut plan = Plan::default();
     let pod = store.get(key).filter(|pod| is_stray(store, key, pod));
     let write = pod.and_then(|pod| deletion::without_finalizer(key, pod, creation::TRACKING));
-    write.into_iter().for_each(|write| plan.write(write));
+    plan.write_each(write);
     plan
 }
 
@@ -165,8 +165,7 @@ fn after_the_end(job: &Loaded<Job>, spec: &JobSpec, dependents: &[Loaded<Pod>], 
         match since.and_then(|since| remaining(now, &since, seconds(ttl.into()))) {
             Some(wait) => plan.requeue(wait),
             None => {
-                let write = deletion::delete(&job.key, &job.object, Grace::AsSpecified, now);
-                plan.writes.extend(write.map(Into::into));
+                plan.write_each(deletion::delete(&job.key, &job.object, Grace::AsSpecified, now));
             }
         }
     }

@@ -120,9 +120,7 @@ impl<'a> Sync<'a> {
             if !deletion::has_finalizer(&pod.object, TRACKING) {
                 let mut finalizers: Vec<&str> = deletion::finalizers(&pod.object).collect();
                 finalizers.push(TRACKING);
-                self.plan.writes.push(
-                    pod.edit(|value| set(value, &["metadata", "finalizers"], json!(finalizers))).into(),
-                );
+                self.plan.write(pod.edit(|value| set(value, &["metadata", "finalizers"], json!(finalizers))));
             }
         }
     }

@@ -264,7 +264,7 @@ fn reconcile(
         let since = object::not_ready_for(node, now);
         plan.merge(Eviction::not_ready(since, config.not_ready_grace).run(store, node, now));
     } else {
-        eviction::release_held(store, &node.key.name).for_each(|write| plan.write(write));
+        plan.write_each(eviction::release_held(store, &node.key.name));
         plan.merge(sharing::move_pods(store, node, now));
         // What was being stopped when the last desktop of this name died has nobody to wait for.
         let took_over = node.object.annotation(PEER).is_some_and(|peer| peer != report.peer);

@@ -66,7 +66,7 @@ impl Controller for TaintEvictionController {
                 Some(wait) if !wait.is_zero() => plan.requeue(wait),
                 Some(_) => {
                     let why = "Taint manager: deleting due to NoExecute taint";
-                    stopped(&pod, why, now).into_iter().for_each(|write| plan.write(write));
+                    plan.write_each(stopped(&pod, why, now));
                     let message = format!("Marking for deletion Pod {}/{}", pod.key.namespace, pod.key.name);
                     plan.events.push(Note::normal(&pod.key, NAME, "TaintManagerEviction", message));
                 }

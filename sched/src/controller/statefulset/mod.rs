@@ -85,7 +85,7 @@ enum Turn {
 
 impl Work<'_> {
     fn run(mut self) -> Plan {
-        self.revisions.writes.drain(..).for_each(|write| self.plan.write(write));
+        self.plan.write_each(self.revisions.writes.drain(..));
         let mut creations = Creations::new(self.store, &self.owner.key, NAME);
         if let Some(revision) = self.revisions.creation.take()
             && !creations.add_revision(&revision, &mut self.plan)
