@@ -53,9 +53,7 @@ pub fn report(error: &anyhow::Error) -> ExitCode {
     if error.is::<Incomplete>() {
         return ExitCode::from(INCOMPLETE);
     }
-    // The reader of a pipe has seen enough (`gaggle get pods | head`): not an error of ours.
-    let closed = |io: &std::io::Error| io.kind() == ErrorKind::BrokenPipe;
-    if error.downcast_ref::<std::io::Error>().is_some_and(closed) {
+    if is_closed_pipe(error) {
         return ExitCode::SUCCESS;
     }
     if let Some(terminated) = error.downcast_ref::<Terminated>() {
@@ -67,6 +65,11 @@ pub fn report(error: &anyhow::Error) -> ExitCode {
     }
     print(error);
     ExitCode::from(if error.is::<Usage>() { MISUSED } else { FAILED })
+}
+
+/// Whether the reader of a pipe has seen enough (`gaggle get pods | head`), which is not an error of ours.
+pub fn is_closed_pipe(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<std::io::Error>().is_some_and(|io| io.kind() == ErrorKind::BrokenPipe)
 }
 
 /// Prints one error of several, for commands that go on with the next object.

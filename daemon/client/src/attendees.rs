@@ -6,6 +6,7 @@ use axum::http::Method;
 use gaggle_base::files::{self, Flush};
 use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::flags::{parse_cpu, parse_memory};
+use gaggle_client_base::json::items;
 use gaggle_client_base::{Place, duration, platform};
 use gaggle_sched::storage::{MAX_VOLUME_BYTES, MAX_VOLUME_FILES};
 use serde::{Deserialize, Serialize};
@@ -136,9 +137,7 @@ pub async fn create(place: &Place, args: &AttendeeArgs, server: &str) -> anyhow:
     let names: Vec<_> =
         (1..=args.users.unwrap_or_default()).map(|number| format!("attendee-{number:02}")).collect();
     let namespaces = connection.get("/api/v1/namespaces", JSON).await?;
-    for metadata in
-        namespaces["items"].as_array().into_iter().flatten().map(|namespace| &namespace["metadata"])
-    {
+    for metadata in items(&namespaces["items"]).iter().map(|namespace| &namespace["metadata"]) {
         let name = names.iter().find(|name| metadata["name"] == name.as_str());
         if let Some(name) = name.filter(|_| metadata["labels"][LABEL].is_null()) {
             bail!(

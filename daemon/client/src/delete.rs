@@ -11,6 +11,7 @@ use gaggle_client_base::duration;
 use gaggle_client_base::failure::{Tally, Usage};
 use gaggle_client_base::follow::{self, follow_one};
 use serde_json::json;
+use std::io::Write;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -91,12 +92,6 @@ struct Doomed {
     name: String,
 }
 
-impl Doomed {
-    fn label(&self) -> String {
-        format!("{} \"{}\"", self.resource.full_singular(), self.name)
-    }
-}
-
 pub(crate) async fn run(place: &Place, args: DeleteArgs) -> anyhow::Result<()> {
     let manifests = args.manifests.read()?;
     let connection = Connection::open(place).await?;
@@ -117,12 +112,18 @@ pub(crate) async fn run(place: &Place, args: DeleteArgs) -> anyhow::Result<()> {
     }
     let mut tally = Tally::default();
     let mut leaving = Vec::new();
+    let how = if args.force { "force deleted" } else { "deleted" };
     for object in doomed {
         match delete(&connection, &object, &args).await {
             Err(error) if error.is_not_found() && args.ignore_not_found => {}
             outcome => {
                 if let Some(uid) = tally.note(outcome.map_err(Into::into)) {
-                    println_deleted(&object, args.force)?;
+                    writeln!(
+                        std::io::stdout(),
+                        "{} \"{}\" {how}",
+                        object.resource.full_singular(),
+                        object.name
+                    )?;
                     leaving.push((object, uid));
                 }
             }
@@ -142,12 +143,6 @@ pub(crate) async fn run(place: &Place, args: DeleteArgs) -> anyhow::Result<()> {
         }
     }
     tally.finish()
-}
-
-fn println_deleted(object: &Doomed, forced: bool) -> std::io::Result<()> {
-    use std::io::Write;
-    let how = if forced { "force deleted" } else { "deleted" };
-    writeln!(std::io::stdout(), "{} {how}", object.label())
 }
 
 async fn find(
@@ -185,10 +180,7 @@ async fn find(
 /// Asks for the deletion; the uid tells the object from a later one of the same name.
 async fn delete(connection: &Connection, object: &Doomed, args: &DeleteArgs) -> Result<String, RequestError> {
     let path = object.resource.object_path(object.namespace.as_deref(), &object.name);
-    let uid = match connection.get(&path, JSON).await {
-        Ok(live) => live["metadata"]["uid"].as_str().unwrap_or_default().to_owned(),
-        Err(error) => return Err(error),
-    };
+    let uid = connection.get(&path, JSON).await?["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
     let mut options = json!({"kind": "DeleteOptions", "apiVersion": "v1",
         "propagationPolicy": args.cascade.policy()});
     if args.force {

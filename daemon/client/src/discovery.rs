@@ -5,6 +5,7 @@ use futures::future::join_all;
 use gaggle_client_base::connection::{Connection, JSON, RequestError};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{APIGroupList, APIResourceList};
 use serde::de::DeserializeOwned;
+use std::collections::HashSet;
 
 /// One resource in one version of its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,20 +105,15 @@ impl Catalogue {
 
     /// All resources of a category such as `all`; empty when there is none of that name.
     pub(crate) fn category(&self, name: &str) -> Vec<&ResourceType> {
-        let mut found: Vec<&ResourceType> = Vec::new();
-        for resource in &self.0 {
-            let other_version =
-                found.iter().any(|f| f.group == resource.group && f.plural == resource.plural);
-            if resource.categories.iter().any(|category| category == name) && !other_version {
-                found.push(resource);
-            }
-        }
-        found
+        let mut seen = HashSet::new();
+        let members =
+            self.0.iter().filter(|resource| resource.categories.iter().any(|category| category == name));
+        members.filter(|resource| seen.insert((&resource.group, &resource.plural))).collect()
     }
 
     /// Every resource, in its preferred version.
     pub(crate) fn all(&self) -> impl Iterator<Item = &ResourceType> {
-        let mut seen = std::collections::HashSet::new();
+        let mut seen = HashSet::new();
         self.0.iter().filter(move |resource| seen.insert((&resource.group, &resource.plural)))
     }
 

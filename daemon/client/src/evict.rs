@@ -53,12 +53,10 @@ pub(crate) async fn run(place: &Place, args: EvictArgs) -> anyhow::Result<()> {
 
 fn confirmed(node: &str) -> anyhow::Result<bool> {
     let input = std::io::stdin();
-    if !input.is_terminal() {
-        return Err(Usage(format!(
-            "cannot prompt: not a terminal. Confirm with `gaggle evict {node} --yes`"
-        ))
-        .into());
-    }
+    anyhow::ensure!(
+        input.is_terminal(),
+        Usage(format!("cannot prompt: not a terminal. Confirm with `gaggle evict {node} --yes`"))
+    );
     let mut out = std::io::stdout().lock();
     write!(out, "Evict {node} permanently? Its pods will move and its key will be refused. [y/N] ")?;
     out.flush()?;

@@ -46,13 +46,8 @@ pub(crate) async fn run(place: &Place, args: ExecArgs) -> anyhow::Result<()> {
     let connection = Connection::open(place).await?;
     let namespace = args.namespace.resolve(&connection)?;
     let pod = choose_pod(&connection, &namespace, &args.what).await?;
-    let container = match &args.container {
-        Some(name) => {
-            check_name(name)?;
-            Some(name.clone())
-        }
-        None => default_container(&pod),
-    };
+    args.container.as_deref().map(check_name).transpose()?;
+    let container = args.container.clone().or_else(|| default_container(&pod));
     // What is typed into a pipe has no terminal's keys in it.
     let tty = args.tty && (!args.stdin || std::io::stdin().is_terminal());
     if tty != args.tty {

@@ -11,6 +11,7 @@ use clap::Subcommand;
 use futures::TryStreamExt;
 use gaggle_client_base::connection::{JSON, RequestError};
 use gaggle_client_base::failure::Tally;
+use gaggle_client_base::json::items;
 use gaggle_client_base::workflow::Client;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::{Value, json};
@@ -108,8 +109,7 @@ async fn route(client: &Client, query: Query) -> anyhow::Result<String> {
 async fn remove(client: &Client, name: &str) -> anyhow::Result<()> {
     let path = route(client, Query::default().with("name", name)).await?;
     let answer = client.connection.write(Method::DELETE, &path, JSON, &Value::Null).await?;
-    let nodes =
-        |field: &str| answer[field].as_array().into_iter().flatten().map(text).collect::<Vec<_>>().join(", ");
+    let nodes = |field: &str| items(&answer[field]).iter().map(text).collect::<Vec<_>>().join(", ");
     let (removed, unreachable) = (nodes("removed"), nodes("unreachable"));
     if !removed.is_empty() {
         writeln!(std::io::stdout(), "removed {name} from {removed}")?;
@@ -156,8 +156,7 @@ async fn load(client: &Client, file: PathBuf) -> anyhow::Result<()> {
     if let Some(error) = report["error"].as_str() {
         bail!("{}: {error}", file.display());
     }
-    let loaded: Vec<&str> =
-        report["loaded"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let loaded: Vec<&str> = items(&report["loaded"]).iter().filter_map(Value::as_str).collect();
     ensure!(
         !loaded.is_empty(),
         "{} contains no tagged image: make it with `docker save NAME`",
@@ -166,7 +165,7 @@ async fn load(client: &Client, file: PathBuf) -> anyhow::Result<()> {
     for name in loaded {
         writeln!(std::io::stdout(), "loaded {name}")?;
     }
-    for warning in report["warnings"].as_array().into_iter().flatten() {
+    for warning in items(&report["warnings"]) {
         eprintln!("Warning: {}", text(warning));
     }
     Ok(())
@@ -211,12 +210,10 @@ async fn list(client: &Client, output: Option<ListFormat>) -> anyhow::Result<()>
     }
     let mut out = std::io::stdout().lock();
     if let Some(ListFormat::Json) = output {
-        write_object(&mut out, &answer, &OutputFormat::Json)?;
-        return Ok(());
+        return write_object(&mut out, &answer, &OutputFormat::Json);
     }
     let mut rows = vec![["IMAGE", "NODES", "ID", "ARCH", "STATUS", "NAMESPACE"].map(str::to_owned).to_vec()];
-    let listed = &answer["images"];
-    rows.extend(listed.as_array().into_iter().flatten().flat_map(image_rows));
+    rows.extend(items(&answer["images"]).iter().flat_map(image_rows));
     Columns::default().print(&mut out, &rows)?;
     Ok(())
 }
@@ -224,9 +221,9 @@ async fn list(client: &Client, output: Option<ListFormat>) -> anyhow::Result<()>
 /// One row per build of an image.
 fn image_rows(image: &Value) -> impl Iterator<Item = Vec<String>> {
     const SHORT_ID: usize = 12;
-    let builds = image["builds"].as_array().into_iter().flatten();
+    let builds = items(&image["builds"]).iter();
     builds.map(|build| {
-        let nodes: Vec<String> = build["nodes"].as_array().into_iter().flatten().map(text).collect();
+        let nodes: Vec<String> = items(&build["nodes"]).iter().map(text).collect();
         let field = |name: &str| build[name].as_str().unwrap_or("-");
         let id = field("id").trim_start_matches("sha256:").chars().take(SHORT_ID).collect();
         let status = build["outdated"].as_bool().map_or("-", |old| if old { "outdated" } else { "current" });

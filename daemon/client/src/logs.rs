@@ -1,20 +1,20 @@
 //! `gaggle logs`: what a container has written, from whichever desktop it runs on.
 
 use super::Place;
-use super::discovery::{Catalogue, ResourceType};
+use super::discovery::Catalogue;
 use super::output::take_items;
 use super::target::{NamespaceArgs, Query, check_name, parse_single};
 use super::workflow::text;
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use axum::http::Method;
 use futures::StreamExt;
 use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::duration;
-use gaggle_client_base::failure::{Tally, Usage};
+use gaggle_client_base::failure::{Tally, Usage, is_closed_pipe};
 use gaggle_client_base::follow::list;
 use gaggle_sched::state::is_final_phase;
 use serde_json::Value;
-use std::io::{ErrorKind, Write};
+use std::io::Write;
 use std::time::Duration;
 
 /// Print a pod's logs
@@ -106,10 +106,7 @@ pub(crate) async fn run(place: &Place, args: LogsArgs) -> anyhow::Result<()> {
         futures::stream::iter(logs).buffer_unordered(if args.follow { pods.len().max(1) } else { 1 });
     let mut tally = Tally::default();
     while let Some(result) = printed.next().await {
-        let is_closed = |error: &anyhow::Error| {
-            error.downcast_ref().map(std::io::Error::kind) == Some(ErrorKind::BrokenPipe)
-        };
-        if result.as_ref().is_err_and(is_closed) {
+        if result.as_ref().is_err_and(is_closed_pipe) {
             return result;
         }
         tally.note(result);
@@ -182,11 +179,11 @@ async fn pods_of(connection: &Connection, namespace: &str, what: &str) -> anyhow
     if resource.kind == "Pod" {
         return Ok(vec![owner]);
     }
-    let selector = selector_of(&owner).with_context(|| no_pods_of(&resource, &name))?;
+    let owner_name = format!("{}/{name}", resource.full_singular());
+    let selector = selector_of(&owner)
+        .with_context(|| Usage(format!("{owner_name} does not select pods: name a pod")))?;
     let pods = select(connection, namespace, &selector).await?;
-    if pods.is_empty() {
-        bail!("{} has no pods yet: gaggle describe {what}", resource.full_singular() + "/" + &name);
-    }
+    ensure!(!pods.is_empty(), "{owner_name} has no pods yet: gaggle describe {what}");
     Ok(pods)
 }
 
@@ -208,10 +205,6 @@ fn telling(pod: &Value) -> (u8, bool, bool, String) {
     let is_ready = conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
     let metadata = &pod["metadata"];
     (rank, metadata["deletionTimestamp"].is_string(), !is_ready, text(&metadata["name"]).to_owned())
-}
-
-fn no_pods_of(resource: &ResourceType, name: &str) -> Usage {
-    Usage(format!("{}/{name} does not select pods: name a pod", resource.full_singular()))
 }
 
 /// The label selector by which a controller knows its pods, in the text form of the API.

@@ -2,6 +2,7 @@
 
 use super::Place;
 use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::json::items;
 use serde_json::{Value, json};
 use std::io::{BufRead, IsTerminal, Write};
 
@@ -53,11 +54,8 @@ pub(crate) async fn run(place: &Place, args: RecoverArgs) -> anyhow::Result<()> 
 
 fn risk(status: &Value) -> String {
     let count = |field: &str| status[field].as_u64().unwrap_or_default();
-    let missing = status["nodes"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter(|node| node["role"] == "gone" || node["role"] == "off");
+    let missing =
+        items(&status["nodes"]).iter().filter(|node| node["role"] == "gone" || node["role"] == "off");
     let missing: Vec<&str> = missing.filter_map(|node| node["name"].as_str()).collect();
     let missing = if missing.is_empty() { "the others".to_owned() } else { missing.join(", ") };
     format!(

@@ -16,12 +16,8 @@ pub(crate) struct Target {
 
 /// Reads `TYPE[,TYPE] [NAME...]` and `TYPE/NAME ...`, as kubectl does.
 pub(crate) fn parse_targets(catalogue: &Catalogue, words: &[String]) -> anyhow::Result<Vec<Target>> {
-    let Some(first) = words.first() else {
-        return Err(Usage(
-            "no resource given: use TYPE, TYPE NAME or TYPE/NAME (pods, node pc1, job/hello)".into(),
-        )
-        .into());
-    };
+    let missing = "no resource given: use TYPE, TYPE NAME or TYPE/NAME (pods, node pc1, job/hello)";
+    let first = words.first().ok_or_else(|| Usage(missing.into()))?;
     if words.iter().any(|word| word.contains('/')) {
         return words.iter().map(|word| slash_target(catalogue, word)).collect();
     }

@@ -7,7 +7,7 @@ mod patch;
 use super::Place;
 use super::discovery::{Catalogue, ResourceType};
 use super::manifests::{Manifest, ManifestArgs, resolve};
-use super::output::{OutputFormat, write_object};
+use super::output::{OutputFormat, write_watched};
 use super::target::{NamespaceArgs, Query};
 use anyhow::{Context, ensure};
 use axum::http::Method;
@@ -91,12 +91,7 @@ fn print_outcome(
     match &args.output {
         None | Some(OutputFormat::Wide) => writeln!(out, "{label} {outcome}{dry}")?,
         Some(OutputFormat::Name) => writeln!(out, "{label}")?,
-        Some(format) => {
-            if let OutputFormat::Yaml = format {
-                writeln!(out, "---")?;
-            }
-            write_object(&mut out, object, format)?;
-        }
+        Some(format) => write_watched(&mut out, object, format, &resource.full_singular())?,
     }
     Ok(())
 }
@@ -140,23 +135,10 @@ async fn apply_one(
         let raced = |reason| matches!(reason, "Conflict" | "AlreadyExists");
         match outcome {
             Err(error) if raced(error.reason()) && attempt < MAX_ATTEMPTS => attempt += 1,
-            outcome => return outcome.with_refusal_of(manifest),
+            // Only an error without a reason names the file: a context would hide a refusal from callers.
+            Err(error) if error.reason().is_empty() => return Err(error).context(manifest.source.clone()),
+            outcome => return Ok(outcome?),
         }
-    }
-}
-
-/// The file that a refusal is about, without hiding the refusal from those who look at it.
-trait WithSource<T> {
-    fn with_refusal_of(self, manifest: &Manifest) -> anyhow::Result<T>;
-}
-
-impl<T> WithSource<T> for Result<T, gaggle_client_base::connection::RequestError> {
-    fn with_refusal_of(self, manifest: &Manifest) -> anyhow::Result<T> {
-        self.map_err(|error| {
-            let refused = !error.reason().is_empty();
-            let error = anyhow::Error::new(error);
-            if refused { error } else { error.context(manifest.source.clone()) }
-        })
     }
 }
 

@@ -102,8 +102,7 @@ async fn read_objects(connection: &Connection, namespace: Option<&str>) -> anyho
     let mut objects = Vec::new();
     let mut unlisted = Vec::new();
     if let Some(name) = namespace {
-        let object = connection.get(&format!("/api/v1/namespaces/{name}"), JSON).await;
-        match object {
+        match connection.get(&format!("/api/v1/namespaces/{name}"), JSON).await {
             Err(RequestError::Refused(status)) if status.code == 403 => unlisted.push("Namespace".into()),
             object => objects.push(Saved { collection: "/api/v1/namespaces".into(), object: object? }),
         }

@@ -182,13 +182,9 @@ impl<'a> Bindings<'a> {
             return Ok(());
         }
         let Some(existing) = self.namespace(&name).await? else { return Ok(()) };
+        let annotations = existing.metadata.annotations.unwrap_or_default();
         ensure!(
-            existing
-                .metadata
-                .annotations
-                .unwrap_or_default()
-                .get(USER_ANNOTATION)
-                .is_some_and(|it| it == user),
+            annotations.get(USER_ANNOTATION).is_some_and(|it| it == user),
             "the namespace {name} exists, and was not made for {user}. Name another with -n, or pass -n {name} to give \
              {user} all that is in it"
         );

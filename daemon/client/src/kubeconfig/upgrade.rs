@@ -7,6 +7,7 @@ use crate::volume::{claims, share};
 use crate::{allow_mount, say};
 use anyhow::Result;
 use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::json::items;
 use gaggle_client_base::text::printable;
 use gaggle_sched::admission::unprivileged::Mount;
 use gaggle_sched::claims::{SERVED_DRIVER, SHARED_CLASS};
@@ -112,17 +113,15 @@ async fn workflows(connection: &Connection) -> Result<Vec<Value>> {
 
 /// The directories that the stored Workflows of these users mount.
 async fn mounts_of(connection: &Connection, users: &[&str]) -> Result<BTreeSet<Mount>> {
-    fn items(list: &Value) -> impl Iterator<Item = &Value> {
-        list.as_array().into_iter().flatten()
-    }
     let workflows = workflows(connection).await?;
     let theirs =
         workflows.iter().filter(|it| users.iter().any(|user| it["metadata"]["annotations"][USER] == *user));
     let mounts = theirs.flat_map(|workflow| items(&workflow["spec"]["templates"])).flat_map(|template| {
-        items(&template["volumes"]).filter_map(|volume| {
+        items(&template["volumes"]).iter().filter_map(|volume| {
             let mut mount: Mount = volume["hostPath"]["path"].as_str()?.parse().ok()?;
-            let mut uses =
-                items(&template["container"]["volumeMounts"]).filter(|it| it["name"] == volume["name"]);
+            let mut uses = items(&template["container"]["volumeMounts"])
+                .iter()
+                .filter(|it| it["name"] == volume["name"]);
             mount.is_writable = uses.any(|it| it["readOnly"] != true);
             Some(mount)
         })

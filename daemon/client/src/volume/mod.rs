@@ -174,9 +174,5 @@ pub(crate) async fn run(place: &Place, args: VolumeArgs) -> anyhow::Result<()> {
 }
 
 async fn is_empty(volume: &Remote<'_>) -> anyhow::Result<bool> {
-    Ok(volume.list(1).await?.len() == 1 && !has_snapshots(volume).await)
-}
-
-async fn has_snapshots(volume: &Remote<'_>) -> bool {
-    volume.snapshots().await.is_ok_and(|snapshots| !snapshots.is_empty())
+    Ok(volume.list(1).await?.len() == 1 && volume.snapshots().await.unwrap_or_default().is_empty())
 }

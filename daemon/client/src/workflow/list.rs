@@ -169,18 +169,11 @@ pub(super) async fn delete(
         let name = text(&object["metadata"]["name"]);
         let path = client.beside(object).path(plural, name)?;
         let options = json!({"propagationPolicy": "Background"});
-        if dry_run
-            || tally
-                .note(
-                    client.connection.write(Method::DELETE, &path, JSON, &options).await.map_err(Into::into),
-                )
-                .is_some()
-        {
-            say(format!(
-                "{} '{name}' deleted{}",
-                text(&object["kind"]),
-                if dry_run { " (dry-run)" } else { "" }
-            ))?;
+        let deletion =
+            async { anyhow::Ok(client.connection.write(Method::DELETE, &path, JSON, &options).await?) };
+        if dry_run || tally.note(deletion.await).is_some() {
+            let dry = if dry_run { " (dry-run)" } else { "" };
+            say(format!("{} '{name}' deleted{dry}", text(&object["kind"])))?;
         }
     }
     tally.finish()

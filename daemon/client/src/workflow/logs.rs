@@ -8,7 +8,7 @@ use futures::channel::mpsc;
 use futures::{StreamExt, TryStreamExt};
 use gaggle_client_base::connection::JSON;
 use gaggle_client_base::duration;
-use gaggle_client_base::failure::Tally;
+use gaggle_client_base::failure::{Tally, is_closed_pipe};
 use gaggle_client_base::follow;
 use gaggle_client_base::outage::ride_out;
 use gaggle_client_base::workflow::{Client, WORKFLOWS};
@@ -62,19 +62,10 @@ impl LogsArgs {
 
 pub(super) async fn run(client: &Client, args: LogsArgs) -> Result<()> {
     let (found, pods) = mpsc::unbounded();
-    let printed = pods.map(|pod| print_log(client, pod, &args)).buffer_unordered(if args.follow {
-        PODS_FOLLOWED
-    } else {
-        1
-    });
+    let parallel = if args.follow { PODS_FOLLOWED } else { 1 };
+    let printed = pods.map(|pod| print_log(client, pod, &args)).buffer_unordered(parallel);
     let printing = printed.map(Ok).try_fold(Tally::default(), async |mut tally, result| match result {
-        Err(error)
-            if error
-                .downcast_ref::<std::io::Error>()
-                .is_some_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe) =>
-        {
-            Err(error)
-        }
+        Err(error) if is_closed_pipe(&error) => Err(error),
         result => {
             tally.note(result);
             Ok(tally)

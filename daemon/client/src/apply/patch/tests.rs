@@ -15,6 +15,11 @@ fn merged(live: &Value, patch: &Value, of: Option<Node<'_>>) -> Value {
     }
 }
 
+/// `live` after `modified` is applied.
+fn apply(last: &Value, modified: &Value, live: &Value, of: Option<Node<'_>>) -> Value {
+    three_way(last, modified, live, of).map_or_else(|| live.clone(), |patch| merged(live, &patch, of))
+}
+
 fn of(group: &str, kind: &str) -> Option<Node<'static>> {
     Some(schema::of(group, "v1", kind).unwrap())
 }
@@ -161,10 +166,7 @@ fn satisfies(is: &Value, wanted: &Value, of: Option<Node<'_>>) -> bool {
 proptest! {
     #[test]
     fn the_patched_object_is_what_the_manifest_says(last in pod(), modified in pod(), live in pod()) {
-        let result = match three_way(&last, &modified, &live, of("", "Pod")) {
-            Some(patch) => merged(&live, &patch, of("", "Pod")),
-            None => live.clone(),
-        };
+        let result = apply(&last, &modified, &live, of("", "Pod"));
         prop_assert!(satisfies(&result, &modified, of("", "Pod")), "{result} is not {modified}");
         prop_assert_eq!(three_way(&modified, &modified, &result, of("", "Pod")), None, "applying again changes");
     }
@@ -173,10 +175,7 @@ proptest! {
     fn with_nobody_else_the_result_is_the_manifest(last in pod(), modified in pod()) {
         let pod = of("", "Pod");
         for of in [pod, None] {
-            let result = match three_way(&last, &modified, &last, of) {
-                Some(patch) => merged(&last, &patch, of),
-                None => last.clone(),
-            };
+            let result = apply(&last, &modified, &last, of);
             prop_assert!(satisfies(&result, &modified, pod) && satisfies(&modified, &result, pod));
         }
     }
@@ -184,10 +183,7 @@ proptest! {
     #[test]
     fn what_others_added_stays(before in pod(), modified in pod(), live in pod()) {
         // `before` was applied, so that only what it has and `modified` has not may go.
-        let result = match three_way(&before, &modified, &live, of("", "Pod")) {
-            Some(patch) => merged(&live, &patch, of("", "Pod")),
-            None => live.clone(),
-        };
+        let result = apply(&before, &modified, &live, of("", "Pod"));
         for key in live["metadata"]["labels"].as_object().unwrap().keys() {
             let applied = before["metadata"]["labels"].get(key).is_some();
             prop_assert!(applied || result["metadata"]["labels"].get(key).is_some(), "lost label {key}");
