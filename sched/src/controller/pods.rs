@@ -3,13 +3,12 @@
 use super::instant::{remaining, seconds};
 use super::loaded::Loaded;
 use super::names::Origin;
-use super::owners;
+use super::{Plan, owners};
 use crate::state::{Key, Store, is_final_phase};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Container, Pod, PodCondition, PodSpec, PodStatus, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::{Metadata, Resource};
-use std::time::Duration;
 
 /// The condition of a pod that goes for reasons that are not its own.
 pub const DISRUPTION_TARGET: &str = "DisruptionTarget";
@@ -84,22 +83,15 @@ pub(crate) fn controller_uid(pod: &Pod) -> Option<String> {
     owners::controller_of(&pod.metadata).map(|owner| owner.uid.clone())
 }
 
-/// Whether a pod serves, and has for long enough.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Availability {
-    Available,
-    /// Ready, but not yet for `minReadySeconds`.
-    In(Duration),
-    NotReady,
-}
-
-pub(crate) fn availability(pod: &Pod, min_ready_seconds: i32, now: &Time) -> Availability {
-    let Some(ready) = condition(pod, "Ready").filter(|ready| ready.status == "True") else {
-        return Availability::NotReady;
-    };
+/// Whether the pod has been ready for `minReadySeconds`. If it only needs more time, `plan` is requeued for then.
+pub(crate) fn is_available(pod: &Pod, min_ready_seconds: i32, now: &Time, plan: &mut Plan) -> bool {
+    let Some(ready) = condition(pod, "Ready").filter(|ready| ready.status == "True") else { return false };
     let since = ready.last_transition_time.as_ref();
     let left = since.and_then(|since| remaining(now, since, seconds(min_ready_seconds.into())));
-    left.map_or(Availability::Available, Availability::In)
+    if let Some(wait) = left {
+        plan.requeue(wait);
+    }
+    left.is_none()
 }
 
 /// A pod from a template, owned by `owner`, under a name that is free in the store.

@@ -7,7 +7,7 @@ use super::creation::Creations;
 use super::deletion::{self, Grace};
 use super::loaded::{Loaded, set, unless_empty, unset};
 use super::owners::{self, claim};
-use super::pods::{self, Availability, availability};
+use super::pods;
 use super::{Controller, Note, Plan, selector};
 use crate::state::{Change, Key, Resource, Store, Write, resource_of};
 use k8s_openapi::Metadata;
@@ -226,11 +226,7 @@ fn count<O: Replicated>(
         let of_pod = pod.metadata.labels.clone().unwrap_or_default();
         counts.labelled += usize::from(selector::matches(&of_template, &of_pod));
         counts.ready += usize::from(pods::is_ready(pod));
-        match availability(pod, wanted.min_ready_seconds, now) {
-            Availability::Available => counts.available += 1,
-            Availability::In(wait) => plan.requeue(wait),
-            Availability::NotReady => {}
-        }
+        counts.available += usize::from(pods::is_available(pod, wanted.min_ready_seconds, now, plan));
     }
     counts
 }

@@ -13,7 +13,7 @@ use super::history::{History, REVISION, hash_in};
 use super::instant::elapsed;
 use super::loaded::{Loaded, set, to_json, unless_empty};
 use super::owners::{self, claim};
-use super::pods::{self, Availability, availability};
+use super::pods;
 use super::{Controller, Note, Plan};
 use crate::scheduler::hosting::{Daemon, Hosting};
 use crate::state::{Change, Key, Object, Resource, Store, resource_of};
@@ -277,14 +277,7 @@ impl<'a> Work<'a> {
     }
 
     fn serves(&mut self, pod: &Loaded<Pod>) -> bool {
-        match availability(pod, self.spec.min_ready_seconds.unwrap_or(0), self.now) {
-            Availability::Available => true,
-            Availability::In(wait) => {
-                self.plan.requeue(wait);
-                false
-            }
-            Availability::NotReady => false,
-        }
+        pods::is_available(pod, self.spec.min_ready_seconds.unwrap_or(0), self.now, &mut self.plan)
     }
 
     fn status(&mut self, places: &[Place]) -> DaemonSetStatus {

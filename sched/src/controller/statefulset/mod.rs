@@ -11,7 +11,7 @@ use super::creation::Creations;
 use super::deletion::{self, Grace};
 use super::loaded::{Loaded, set, to_json, unless_empty};
 use super::owners::{self, claim};
-use super::pods::{self, Availability, availability};
+use super::pods;
 use super::{Controller, Note, Plan};
 use crate::state::{Change, Key, Resource, Store, resource_of};
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet, StatefulSetSpec, StatefulSetStatus};
@@ -141,17 +141,8 @@ impl Work<'_> {
     }
 
     fn serves(&mut self, pod: &Loaded<Pod>) -> bool {
-        if !pods::is_active(pod) {
-            return false;
-        }
-        match availability(pod, self.spec.min_ready_seconds.unwrap_or(0), self.now) {
-            Availability::Available => true,
-            Availability::In(wait) => {
-                self.plan.requeue(wait);
-                false
-            }
-            Availability::NotReady => false,
-        }
+        pods::is_active(pod)
+            && pods::is_available(pod, self.spec.min_ready_seconds.unwrap_or(0), self.now, &mut self.plan)
     }
 
     /// Makes what is missing and removes what is too much, one after the other unless the order is of no
