@@ -323,8 +323,7 @@ impl Status {
         if object.value().get("status") == Some(&self.value) {
             return;
         }
-        let (uid, seen) = (object.uid().to_owned(), Some(object.revision()));
-        plan.write(Write::Status { key: key.clone(), uid, status: self.value, seen });
+        plan.write(Write::status(key.clone(), object, self.value));
     }
 }
 

@@ -1,6 +1,6 @@
 //! What can be asked of the store, and what it answers.
 
-use super::{Key, Revision};
+use super::{Key, Object, Revision};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -51,6 +51,11 @@ impl Write {
     /// A [`Write::Put`] that adopts no intent.
     pub fn put(key: Key, value: Value, expect: Expect) -> Self {
         Self::Put { key, value, expect, intent: None }
+    }
+
+    /// A [`Write::Status`] that is refused if `object` has changed since it was read.
+    pub fn status(key: Key, object: &Object, status: Value) -> Self {
+        Self::Status { key, uid: object.uid().to_owned(), status, seen: Some(object.revision()) }
     }
 
     /// A [`Write::Delete`] that adopts no intent.

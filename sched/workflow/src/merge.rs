@@ -18,8 +18,7 @@ pub fn merge(old: &Store, current: &Store) -> Vec<Txn> {
             // It ran elsewhere, on Argo or before a backup. Only its status keeps it from running here.
             Some(ours) if old.get(&ours.run_key()).is_none() && ours.workflow.value()["status"].is_null() => {
                 let status = workflow.value().get("status").filter(|status| status.is_object()).cloned();
-                let (uid, seen) = (workflow.uid().into(), Some(ours.workflow.revision()));
-                Vec::from_iter(status.map(|status| Write::Status { key: key.clone(), uid, status, seen }))
+                Vec::from_iter(status.map(|status| Write::status(key.clone(), ours.workflow, status)))
             }
             Some(ours) => merge_records(Records { store: old, key: &key, workflow }, ours),
             // Only a Workflow that a controller created is not restored from the clients' documents.
@@ -35,8 +34,7 @@ pub fn merge(old: &Store, current: &Store) -> Vec<Txn> {
         if let Some(ours) =
             current.get(&key).filter(|ours| ours.uid() == theirs.uid() && last(ours) < last(theirs))
         {
-            let (status, seen) = (theirs.value()["status"].clone(), Some(ours.revision()));
-            txns.push(Write::Status { key, uid: ours.uid().into(), status, seen }.into());
+            txns.push(Write::status(key, ours, theirs.value()["status"].clone()).into());
         }
     }
     txns

@@ -63,12 +63,7 @@ impl Controller for CronController {
         }
         let Cron { status, mut writes, .. } = cron;
         if status != *stored {
-            writes.push(Write::Status {
-                key: key.clone(),
-                uid: object.uid().into(),
-                status,
-                seen: Some(object.revision()),
-            });
+            writes.push(Write::status(key.clone(), object, status));
         }
         plan.transaction(writes);
         plan
