@@ -81,7 +81,7 @@ impl Turn {
     /// A turn that begins now.
     pub fn new(store: &Store, lead: &Lead, settings: &Settings) -> Self {
         Self {
-            fencing: Fencing { group: lead.group.clone(), epoch: lead.epoch, term: lead.term },
+            fencing: lead.clone(),
             controllers: controller::controllers(settings),
             queue: Queue::default(),
             seen: store.seen(),

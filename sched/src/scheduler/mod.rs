@@ -67,15 +67,7 @@ pub const ATTEMPT: &str = "gaggle.dev/attempt";
 const WRITE_LIMIT: usize = 1000;
 
 /// Who binds: marked on every binding, so that an old leader's cannot win over a newer one's.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fencing {
-    /// The ID of the leader's Raft group.
-    pub group: String,
-    /// The group's epoch: the first part of [`ATTEMPT`].
-    pub epoch: u64,
-    /// The leader's Raft term: the second part of [`ATTEMPT`].
-    pub term: u64,
-}
+pub type Fencing = crate::runner::Lead;
 
 /// Binds every pending pod that fits somewhere, by priority and then by fair shares, each seeing where
 /// the earlier ones went; says of the others why they do not fit. `images` are the images that each node has. Where that
