@@ -21,7 +21,6 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-const NAME: &str = "kubernetes-service-controller";
 const NODES: Resource = Resource::fixed("nodes");
 /// What all of them are called, and where they are.
 const NAMESPACE: &str = "default";
@@ -50,7 +49,7 @@ fn sentinel() -> Key {
 
 impl Controller for ApiServerController {
     fn name(&self) -> &'static str {
-        NAME
+        "kubernetes-service-controller"
     }
 
     fn concerned(&self, _: &Store, change: &Change) -> Vec<Key> {

@@ -14,7 +14,6 @@ use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::{
 };
 use std::collections::BTreeMap;
 
-const NAME: &str = "autoregister-controller";
 /// The label of those that are kept here, and what it says: `onstart` of what is always served, `true` of what people
 /// defined.
 const MANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
@@ -58,7 +57,7 @@ fn sentinel() -> Key {
 
 impl Controller for ApiServiceController {
     fn name(&self) -> &'static str {
-        NAME
+        "autoregister-controller"
     }
 
     fn concerned(&self, _: &Store, change: &Change) -> Vec<Key> {

@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-const NAME: &str = "definition-controller";
 pub(super) const DEFINITIONS: Resource = Resource::fixed("customresourcedefinitions.apiextensions.k8s.io");
 /// The finalizer that holds a definition until its objects are gone.
 pub const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
@@ -33,7 +32,7 @@ pub struct DefinitionController;
 
 impl Controller for DefinitionController {
     fn name(&self) -> &'static str {
-        NAME
+        "definition-controller"
     }
 
     fn concerned(&self, store: &Store, change: &Change) -> Vec<Key> {

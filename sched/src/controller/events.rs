@@ -7,7 +7,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::Value;
 use std::time::Duration;
 
-const NAME: &str = "event-collector";
 pub(super) const EVENTS: Resource = Resource::fixed("events");
 /// How long an event is kept after it last happened (Kubernetes' default).
 pub(crate) const EVENT_TTL: Duration = Duration::from_secs(3600);
@@ -29,7 +28,7 @@ fn sentinel() -> Key {
 
 impl Controller for EventCollector {
     fn name(&self) -> &'static str {
-        NAME
+        "event-collector"
     }
 
     fn concerned(&self, store: &Store, change: &Change) -> Vec<Key> {

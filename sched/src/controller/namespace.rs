@@ -10,7 +10,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const NAME: &str = "namespace-controller";
 const NAMESPACES: Resource = Resource::fixed("namespaces");
 /// Namespaces that clients expect of every cluster: made where they are missing, and never deleted.
 pub const ALWAYS: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
@@ -31,7 +30,7 @@ fn sentinel() -> Key {
 
 impl Controller for NamespaceController {
     fn name(&self) -> &'static str {
-        NAME
+        "namespace-controller"
     }
 
     fn concerned(&self, store: &Store, change: &Change) -> Vec<Key> {

@@ -8,8 +8,6 @@ use crate::state::{Change, Key, Store, resource_of};
 use k8s_openapi::api::scheduling::v1::PriorityClass;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 
-const NAME: &str = "priorityclass-controller";
-
 pub(crate) struct PriorityClassController;
 
 /// They are one thing to reconcile: they may not exist yet.
@@ -19,7 +17,7 @@ fn sentinel() -> Key {
 
 impl Controller for PriorityClassController {
     fn name(&self) -> &'static str {
-        NAME
+        "priorityclass-controller"
     }
 
     fn concerned(&self, _: &Store, change: &Change) -> Vec<Key> {

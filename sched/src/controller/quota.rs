@@ -13,7 +13,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::Value;
 use std::time::Duration;
 
-const NAME: &str = "resourcequota-controller";
 /// What was made without being charged (edits that were kept without a quorum) is found within this.
 const RECOUNT: Duration = Duration::from_secs(60);
 
@@ -21,7 +20,7 @@ pub(crate) struct QuotaController;
 
 impl Controller for QuotaController {
     fn name(&self) -> &'static str {
-        NAME
+        "resourcequota-controller"
     }
 
     fn concerned(&self, store: &Store, change: &Change) -> Vec<Key> {

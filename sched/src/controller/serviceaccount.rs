@@ -13,7 +13,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use serde_json::json;
 use std::sync::Arc;
 
-const NAME: &str = "serviceaccount-controller";
 const NAMESPACES: Resource = Resource::fixed("namespaces");
 /// The ServiceAccount of pods that name none.
 pub(crate) const DEFAULT: &str = "default";
@@ -32,7 +31,7 @@ pub(crate) struct ServiceAccountController {
 
 impl Controller for ServiceAccountController {
     fn name(&self) -> &'static str {
-        NAME
+        "serviceaccount-controller"
     }
 
     fn concerned(&self, _: &Store, change: &Change) -> Vec<Key> {

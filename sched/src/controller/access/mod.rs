@@ -14,8 +14,6 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const NAME: &str = "clusterrole-aggregation-controller";
-
 /// Maintains the built-in RBAC roles, and the rules of aggregated ClusterRoles.
 pub struct AccessController;
 
@@ -30,7 +28,7 @@ fn roles() -> Resource {
 
 impl Controller for AccessController {
     fn name(&self) -> &'static str {
-        NAME
+        "clusterrole-aggregation-controller"
     }
 
     fn concerned(&self, store: &Store, change: &Change) -> Vec<Key> {

@@ -20,7 +20,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::Value;
 
-const NAME: &str = "disruption-controller";
 const PODS: Resource = Resource::fixed("pods");
 const ALLOWED: &str = "DisruptionAllowed";
 /// Kinds that say how many pods there should be.
@@ -31,7 +30,7 @@ pub(crate) struct DisruptionController;
 
 impl Controller for DisruptionController {
     fn name(&self) -> &'static str {
-        NAME
+        "disruption-controller"
     }
 
     fn concerned(&self, store: &Store, change: &Change) -> Vec<Key> {

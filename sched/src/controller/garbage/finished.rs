@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-const NAME: &str = "finished-pod-collector";
 const PODS: Resource = Resource::fixed("pods");
 /// Finished pods kept in the whole cluster; those beyond it that ended first go. (Kubernetes keeps 12,500, on larger
 /// machines.) Beside them stay those that a finalizer holds, because their Job has not counted them yet, and those by which a Job
@@ -58,7 +57,7 @@ fn sentinel() -> Key {
 
 impl Controller for FinishedPodCollector {
     fn name(&self) -> &'static str {
-        NAME
+        "finished-pod-collector"
     }
 
     fn concerned(&self, _: &Store, change: &Change) -> Vec<Key> {

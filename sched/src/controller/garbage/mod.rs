@@ -13,7 +13,6 @@ use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
-const NAME: &str = "garbage-collector";
 /// Dependents dealt with per plan: the rest follows when these are gone.
 const BURST: usize = 500;
 
@@ -21,7 +20,7 @@ pub(crate) struct GarbageCollector;
 
 impl Controller for GarbageCollector {
     fn name(&self) -> &'static str {
-        NAME
+        "garbage-collector"
     }
 
     fn concerned(&self, store: &Store, change: &Change) -> Vec<Key> {
