@@ -123,7 +123,7 @@ impl Released {
     /// Starts the deletion. The volume's finalizer holds it until the directory is gone.
     pub fn give_up(&self, now: &Time) -> Option<Write> {
         let Volume { key, object, .. } = &self.volume;
-        deletion::delete_with(key, object, VOLUME_PROTECTION, deletion::Grace::AsSpecified, now)
+        deletion::delete_with(key, object, Some(VOLUME_PROTECTION), deletion::Grace::AsSpecified, now)
     }
 
     /// The write that completes the deletion once the directory is gone; `None` if there is nothing to write.

@@ -34,18 +34,7 @@ pub enum Grace {
 ///   removes the object with what [`finish`] says.
 /// - An object with finalizers is only marked: it goes with the last of them ([`without_finalizer`]).
 pub fn delete(key: &Key, object: &Object, grace: Grace, now: &Time) -> Option<Write> {
-    delete_holding(key, object, None, grace, now)
-}
-
-/// As [`delete`], with a finalizer added first: [`FOREGROUND`] or [`ORPHAN`].
-pub(crate) fn delete_with(
-    key: &Key,
-    object: &Object,
-    finalizer: &str,
-    grace: Grace,
-    now: &Time,
-) -> Option<Write> {
-    delete_holding(key, object, Some(finalizer), grace, now)
+    delete_with(key, object, None, grace, now)
 }
 
 /// As [`delete`], for whoever keeps the object by `finalizer` and need not see its end: that goes in the same write.
@@ -67,7 +56,8 @@ pub(crate) fn delete_without(
     Some(write)
 }
 
-fn delete_holding(
+/// As [`delete`], with a finalizer added first if one is given, such as [`FOREGROUND`] or [`ORPHAN`].
+pub(crate) fn delete_with(
     key: &Key,
     object: &Object,
     finalizer: Option<&str>,

@@ -183,7 +183,7 @@ impl<'a> Work<'a> {
             self.count();
             return self.finish();
         }
-        match self.strategy() {
+        match strategy::strategy_of(&self.spec) {
             strategy::Strategy::Recreate => self.recreate(),
             strategy::Strategy::RollingUpdate { surge, unavailable } => self.roll(surge, unavailable),
         }

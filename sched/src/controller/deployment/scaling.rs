@@ -1,7 +1,7 @@
 //! Scaling a Deployment whose template has not changed, or in the middle of a rollout: in proportion.
 
 use super::revisions::DESIRED;
-use super::strategy::Strategy;
+use super::strategy::{Strategy, strategy_of};
 use super::{Set, Work};
 
 impl Work<'_> {
@@ -31,7 +31,7 @@ impl Work<'_> {
                 }
             }
             _ => {
-                if let Strategy::RollingUpdate { surge, .. } = self.strategy() {
+                if let Strategy::RollingUpdate { surge, .. } = strategy_of(&self.spec) {
                     self.scale_in_proportion(active, surge);
                 }
             }

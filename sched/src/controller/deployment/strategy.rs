@@ -1,7 +1,6 @@
 //! How many pods a rollout may have too many or too few.
 
 use super::super::bounds::{Rounding, resolve};
-use super::Work;
 use k8s_openapi::api::apps::v1::DeploymentSpec;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
@@ -13,12 +12,6 @@ pub(super) enum Strategy {
 
 /// Kubernetes' default for both bounds.
 const DEFAULT_BOUND: &str = "25%";
-
-impl Work<'_> {
-    pub(super) fn strategy(&self) -> Strategy {
-        strategy_of(&self.spec)
-    }
-}
 
 pub(super) fn strategy_of(spec: &DeploymentSpec) -> Strategy {
     let strategy = spec.strategy.as_ref();

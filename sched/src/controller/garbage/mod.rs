@@ -102,12 +102,8 @@ fn collect(store: &Store, key: &Key, object: &Object, now: &Time) -> Plan {
     if living.is_empty() {
         // Its owner waits for it, so it in turn waits for what it owns.
         let has_dependents = store.owned_by(key, object.uid()).next().is_some();
-        let write = if waiting > 0 && has_dependents {
-            deletion::delete_with(key, object, FOREGROUND, Grace::AsSpecified, now)
-        } else {
-            deletion::delete(key, object, Grace::AsSpecified, now)
-        };
-        plan.write_each(write);
+        let finalizer = (waiting > 0 && has_dependents).then_some(FOREGROUND);
+        plan.write_each(deletion::delete_with(key, object, finalizer, Grace::AsSpecified, now));
     } else if living.len() < count {
         plan.write(edit_object(key, object, |value| {
             set_list(value, &["metadata", "ownerReferences"], &living)

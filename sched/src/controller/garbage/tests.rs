@@ -27,7 +27,7 @@ fn add(world: &mut World, name: &str, owners: &[&Key], blocking: bool) -> Key {
 
 fn delete_with(world: &mut World, key: &Key, finalizer: &str) {
     let object = world.store.get(key).unwrap().clone();
-    let write = deletion::delete_with(key, &object, finalizer, Grace::AsSpecified, &world.now).unwrap();
+    let write = deletion::delete_with(key, &object, Some(finalizer), Grace::AsSpecified, &world.now).unwrap();
     world.txn(write.into());
 }
 

@@ -12,7 +12,7 @@ use super::super::owners::controller_of;
 use super::super::pods::{self, DISRUPTION_TARGET, NODE_LOST};
 use super::super::{Note, Plan, instant};
 use super::object::{NOT_READY, UNREACHABLE};
-use super::{NAME, NodeConfig};
+use super::{NAME, NodeConfig, unsettled_pod};
 use crate::scheduler::tolerates;
 use crate::state::{Expect, Store, Txn, Write};
 use k8s_openapi::api::core::v1::{Node, Pod, PodCondition, Taint};
@@ -72,17 +72,8 @@ impl Eviction {
     }
 
     pub(super) fn not_ready(since: Duration, grace: Duration) -> Self {
-        let why = "its node cannot run pods";
-        let silent_for = Duration::ZERO;
-        Self {
-            taint: NOT_READY,
-            since,
-            silent_for,
-            grace,
-            may_return: false,
-            manner: Manner::Engineless,
-            why,
-        }
+        let at_once = Self::at_once(Manner::Engineless, Duration::ZERO, "its node cannot run pods");
+        Self { taint: NOT_READY, since, grace, ..at_once }
     }
 
     pub(super) fn leaving() -> Self {
@@ -114,10 +105,7 @@ impl Eviction {
     pub(super) fn run(&self, store: &Store, node: &Loaded<Node>, now: &Time) -> Plan {
         let mut plan = Plan::default();
         for key in store.on_node(&node.key.name) {
-            let unsettled = store.get(key).filter(|pod| pod.is_terminating() || !pod.is_finished());
-            let Some(pod) = unsettled.and_then(|pod| Loaded::<Pod>::from_object(key.clone(), pod)) else {
-                continue;
-            };
+            let Some(pod) = unsettled_pod(store, key) else { continue };
             let patience = self.patience(&pod, now);
             if patience.is_none_or(|patience| patience > self.since) {
                 patience.into_iter().for_each(|patience| plan.requeue(patience - self.since));
@@ -237,14 +225,7 @@ fn hold(pod: &Loaded<Pod>, node: &str, now: &Time) -> Plan {
         IDENTITY_FREED_AFTER.as_secs()
     );
     let mut conditions = not_ready(pod, NODE_UNREACHABLE, now);
-    conditions.push(PodCondition {
-        type_: HELD.into(),
-        status: "True".into(),
-        reason: Some(NODE_UNREACHABLE.into()),
-        message: Some(why.clone()),
-        last_transition_time: Some(now.clone()),
-        ..PodCondition::default()
-    });
+    conditions.push(true_condition(HELD, NODE_UNREACHABLE, &why, now));
     plan.write(with_conditions(pod, &conditions));
     let message = format!("Pod {} waits: {why}", pod.key.name);
     plan.events.push(Note::warning(&pod.key, NAME, "IdentityHeld", message));
@@ -341,15 +322,19 @@ fn not_ready(pod: &Pod, reason: &str, now: &Time) -> Vec<PodCondition> {
 fn set_conditions(value: &mut Value, pod: &Pod, reason: &str, why: &str, now: &Time) {
     let mut conditions = not_ready(pod, reason, now);
     conditions.retain(|condition| condition.type_ != DISRUPTION_TARGET);
-    conditions.push(PodCondition {
-        type_: DISRUPTION_TARGET.into(),
+    conditions.push(true_condition(DISRUPTION_TARGET, reason, why, now));
+    set(value, &["status", "conditions"], to_json(&conditions));
+}
+
+fn true_condition(kind: &str, reason: &str, message: &str, now: &Time) -> PodCondition {
+    PodCondition {
+        type_: kind.to_owned(),
         status: "True".into(),
         reason: Some(reason.to_owned()),
-        message: Some(why.to_owned()),
+        message: Some(message.to_owned()),
         last_transition_time: Some(now.clone()),
         ..PodCondition::default()
-    });
-    set(value, &["status", "conditions"], to_json(&conditions));
+    }
 }
 
 #[cfg(test)]

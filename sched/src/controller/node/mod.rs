@@ -359,6 +359,11 @@ fn unfinished_pods(store: &Store, node: &str) -> impl Iterator<Item = Loaded<Pod
         .filter_map(|key| Loaded::from_object(key.clone(), store.get(key).filter(|pod| !pod.is_finished())?))
 }
 
+/// The pod, unless it has finished and is not being deleted.
+fn unsettled_pod(store: &Store, key: &Key) -> Option<Loaded<Pod>> {
+    Loaded::from_object(key.clone(), store.get(key).filter(|pod| pod.is_terminating() || !pod.is_finished())?)
+}
+
 fn runs_pods(store: &Store, node: &str) -> bool {
     unfinished_pods(store, node).next().is_some()
 }
@@ -416,10 +421,7 @@ fn collect_pods_of_no_node(
     let unknown = store.nodes_in_use().into_iter();
     let unknown = unknown.filter(|node| !known.contains(*node) && !reported.contains_key(node));
     for key in unknown.flat_map(|node| store.on_node(node)).filter(|key| key.resource == PODS) {
-        let unsettled = store.get(key).filter(|pod| pod.is_terminating() || !pod.is_finished());
-        let Some(pod) = unsettled.and_then(|pod| Loaded::<Pod>::from_object(key.clone(), pod)) else {
-            continue;
-        };
+        let Some(pod) = unsettled_pod(store, key) else { continue };
         let Some(node) = pods::node_of(&pod) else { continue };
         let age = pod.metadata.creation_timestamp.as_ref().map_or(Duration::MAX, |born| elapsed(now, born));
         if age < config.missing_grace {
