@@ -1,11 +1,11 @@
 //! What users and the leader's executor do to a workflow's records: resume, set, retry and report.
 
 use crate::limits::MAX_VALUE_BYTES;
-use crate::names::{self, owning_workflow};
+use crate::names;
 use crate::record::{Kind, Node, Phase, Records, Run};
 use crate::spec::{items, text};
 use crate::status;
-use crate::task::Report;
+use crate::task::{Report, with_open_request};
 use gaggle_sched::state::{Expect, Key, Store, Write};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -74,11 +74,9 @@ pub fn update(store: &Store, key: &Key, workflow: &mut Value, now: i64) -> Resul
 
 /// Hands the answer to an `http` or `resource` node's request to the engine.
 pub fn report(store: &Store, node_key: &Key, report: Report) -> Option<Write> {
-    let record = store.get(node_key)?;
-    let (key, uid) = owning_workflow(node_key, record)?;
-    let records = Records::of(store, &key).filter(|records| records.workflow.uid() == uid)?;
-    let node = record.typed::<Node>().filter(|node| node.request.is_some() && node.report.is_none())?;
-    Some(records.put_node(&Node { report: Some(report.into()), ..Node::clone(&node) }))
+    with_open_request(store, node_key, |records, node| {
+        Some(records.put_node(&Node { report: Some(report.into()), ..Node::clone(&node) }))
+    })
 }
 
 fn suspended(records: Records, selector: &str) -> Result<Vec<Node>, String> {

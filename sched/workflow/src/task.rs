@@ -89,7 +89,7 @@ pub struct Request {
 }
 
 /// The records and the node of a request that has no answer yet.
-fn with_open_request<T>(
+pub(crate) fn with_open_request<T>(
     store: &Store,
     node_key: &Key,
     read: impl FnOnce(Records, Arc<Node>) -> Option<T>,
