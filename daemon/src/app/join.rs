@@ -10,12 +10,12 @@
 use super::{Milestone, new_key, unused};
 use crate::invitation::invitee;
 use crate::node::datadir::{DataDir, write_atomically};
-use crate::node::options::{UpOptions, WeakPassphrase};
+use crate::node::options::UpOptions;
 use crate::node::{erase, firewall};
 use crate::remote::data_port::DEFAULT_DATA_PORT;
 use futures::StreamExt;
 use gaggle_gossip::PeerId;
-use gaggle_gossip::identity::{ClusterKey, InvitationCode, Passphrase, Strength, spellings, typo};
+use gaggle_gossip::identity::{ClusterKey, InvitationCode, Passphrase, spellings, typo};
 use gaggle_gossip::intent::Intent;
 use gaggle_gossip::transport::{Transport, find_nodes, holds_key};
 use std::path::PathBuf;
@@ -39,11 +39,7 @@ pub(crate) struct Respelled;
 /// The keys that the given passphrase may stand for, the preferred one first. None without a passphrase.
 pub(crate) fn candidates(options: &UpOptions) -> anyhow::Result<Vec<ClusterKey>> {
     let Some(passphrase) = &options.passphrase else { return Ok(Vec::new()) };
-    let strength = match options.weak_passphrase {
-        WeakPassphrase::Refuse => Strength::Checked,
-        WeakPassphrase::Allow => Strength::Forced,
-    };
-    spellings(passphrase.expose(), strength)?
+    spellings(passphrase.expose(), options.strength)?
         .iter()
         .map(|passphrase| Ok(ClusterKey::stretch(passphrase)?))
         .collect()

@@ -78,7 +78,6 @@ pub(crate) enum Milestone {
         name: String,
         nodes: usize,
         data_dir: PathBuf,
-        api: String,
     },
     Leaving(String),
     Stopped,
@@ -146,7 +145,6 @@ struct Daemon {
     sleep_request: watch::Sender<Option<WakeAddress>>,
     offer: watch::Sender<Offer>,
     certificate: Arc<ServerCertificate>,
-    api_port: u16,
     leave: mpsc::Receiver<control::LeaveRequest>,
     stop_writes: CancellationToken,
     stop_api: CancellationToken,
@@ -298,7 +296,6 @@ impl Daemon {
                     name: self.options.name.to_string(),
                     nodes: self.view.read(|store| store.list(&facts::nodes(), None).count()),
                     data_dir: self.options.data_dir.clone(),
-                    api: format!("https://127.0.0.1:{}", self.api_port),
                 });
             }
         };

@@ -134,7 +134,7 @@ async fn await_ready(options: &UpOptions) -> anyhow::Result<()> {
         if is_ready && (!is_alone || answered.get_or_insert_with(Instant::now).elapsed() > join::ALONE_AFTER)
         {
             let data_dir = options.data_dir.clone();
-            tell(Milestone::Ready { name, nodes: nodes.len(), data_dir, api: String::new() });
+            tell(Milestone::Ready { name, nodes: nodes.len(), data_dir });
             if is_alone {
                 tell(Milestone::Problem(join::found_nobody(options)));
             }

@@ -9,13 +9,14 @@ use crate::node::options::NodeKind;
 use crate::node::options::{
     Autonomy, CpuMillis, DEFAULT_API_PORT, DEFAULT_DOCKER_HOST, DEFAULT_MAX_PODS, DEFAULT_PEER_PORT,
     DockerHost, Label, MAX_VOTERS, MemoryBytes, NodeName, Passphrase, PeerAddress, Surroundings, UpOptions,
-    Voters, WeakPassphrase, collect_labels, parse_api_listen, parse_listen,
+    Voters, collect_labels, parse_api_listen, parse_listen,
 };
 use crate::node::owner::Share;
 use anyhow::Context;
 use gaggle_base::web::Loopback;
 use gaggle_client_base::duration;
 use gaggle_client_base::failure::Usage;
+use gaggle_gossip::identity::Strength;
 use gaggle_sched::confinement::{CONFINED_LABEL, Confinement};
 use gaggle_sched::controller::node::GUEST_LABEL;
 use std::ffi::OsString;
@@ -173,11 +174,7 @@ impl UpArgs {
         let data_dir = place.data_dir()?;
         let options = UpOptions {
             passphrase,
-            weak_passphrase: if self.force_weak_passphrase {
-                WeakPassphrase::Allow
-            } else {
-                WeakPassphrase::Refuse
-            },
+            strength: if self.force_weak_passphrase { Strength::Forced } else { Strength::Checked },
             name: self.name.map_or_else(|| NodeName::from_host_name(&here.host_name), Ok)?,
             data_dir: std::path::absolute(&data_dir)
                 .with_context(|| format!("--data-dir {}", data_dir.display()))?,
@@ -214,75 +211,37 @@ impl UpArgs {
 
     /// The same command line without the passphrase.
     pub(crate) fn without_passphrase(&self, place: &Place) -> Vec<OsString> {
+        let path = |path: &Option<PathBuf>| path.iter().map(OsString::from).collect::<Vec<_>>();
+        let options = [
+            ("--data-dir", path(&place.data_dir)),
+            ("--kubeconfig", path(&place.kubeconfig)),
+            ("--passphrase-file", path(&self.passphrase_file)),
+            ("--name", texts(&self.name)),
+            ("--docker-host", texts(&self.docker_host)),
+            ("--listen", texts(self.listen)),
+            ("--api-listen", texts(self.api_listen)),
+            ("--data-port", texts(self.data_port)),
+            ("--peer", texts(&self.peers)),
+            ("--label", texts(&self.labels)),
+            ("--cpu", texts(self.cpu)),
+            ("--memory", texts(self.memory)),
+            ("--max-pods", texts(self.max_pods)),
+            ("--guest", texts(self.owner.guest)),
+            ("--confine", texts(self.owner.confine)),
+            ("--cap-processes", texts(self.owner.cap_processes)),
+            ("--workflow-loopback", texts(self.owner.workflow_loopback)),
+            ("--share", texts(self.owner.share)),
+            ("--sleep-after", texts(self.owner.sleep_after.map(|after| format!("{}s", after.as_secs())))),
+            ("--voters", texts(self.voters)),
+            ("--autonomy", texts(self.autonomy)),
+        ];
         let mut line: Vec<OsString> = vec!["up".into()];
-        let mut option = |name: &str, value: OsString| {
-            let mut joined = OsString::from(name);
-            joined.push("=");
-            joined.push(value);
-            line.push(joined);
-        };
-        if let Some(dir) = &place.data_dir {
-            option("--data-dir", dir.into());
-        }
-        if let Some(file) = &place.kubeconfig {
-            option("--kubeconfig", file.into());
-        }
-        if let Some(file) = &self.passphrase_file {
-            option("--passphrase-file", file.into());
-        }
-        if let Some(name) = &self.name {
-            option("--name", name.to_string().into());
-        }
-        if let Some(host) = &self.docker_host {
-            option("--docker-host", host.to_string().into());
-        }
-        if let Some(address) = self.listen {
-            option("--listen", address.to_string().into());
-        }
-        if let Some(address) = self.api_listen {
-            option("--api-listen", address.to_string().into());
-        }
-        if let Some(port) = self.data_port {
-            option("--data-port", port.to_string().into());
-        }
-        for peer in &self.peers {
-            option("--peer", peer.to_string().into());
-        }
-        for label in &self.labels {
-            option("--label", label.to_string().into());
-        }
-        if let Some(cpu) = self.cpu {
-            option("--cpu", cpu.to_string().into());
-        }
-        if let Some(memory) = self.memory {
-            option("--memory", memory.to_string().into());
-        }
-        if let Some(pods) = self.max_pods {
-            option("--max-pods", pods.to_string().into());
-        }
-        if let Some(guest) = self.owner.guest {
-            option("--guest", guest.to_string().into());
-        }
-        if let Some(confine) = self.owner.confine {
-            option("--confine", confine.to_string().into());
-        }
-        if let Some(is_capped) = self.owner.cap_processes {
-            option("--cap-processes", is_capped.to_string().into());
-        }
-        if let Some(is_allowed) = self.owner.workflow_loopback {
-            option("--workflow-loopback", is_allowed.to_string().into());
-        }
-        if let Some(share) = self.owner.share {
-            option("--share", share.to_string().into());
-        }
-        if let Some(after) = self.owner.sleep_after {
-            option("--sleep-after", format!("{}s", after.as_secs()).into());
-        }
-        if let Some(voters) = self.voters {
-            option("--voters", voters.to_string().into());
-        }
-        if let Some(autonomy) = self.autonomy {
-            option("--autonomy", autonomy.to_string().into());
+        for (name, values) in options {
+            for value in values {
+                let mut joined = OsString::from(format!("{name}="));
+                joined.push(value);
+                line.push(joined);
+            }
         }
         let flags = [
             ("--ask", self.ask),
@@ -296,6 +255,10 @@ impl UpArgs {
         line.extend((0..self.verbose).map(|_| "--verbose".into()));
         line
     }
+}
+
+fn texts(values: impl IntoIterator<Item = impl ToString>) -> Vec<OsString> {
+    values.into_iter().map(|value| value.to_string().into()).collect()
 }
 
 /// Runs the daemon with the given options and the saved ones.
@@ -389,9 +352,9 @@ pub(super) fn tell(milestone: Milestone) {
                 "To add a node, run `gaggle up --ask` there, and type this passphrase:\n\n  {passphrase}\n"
             ));
         }
-        Milestone::Step(step) => aside(&format!("… {step}")),
+        Milestone::Step(step) | Milestone::Leaving(step) => aside(&format!("… {step}")),
         Milestone::Problem(problem) => aside(&format!("! {problem}")),
-        Milestone::Ready { name, nodes, data_dir, .. } => {
+        Milestone::Ready { name, nodes, data_dir } => {
             let dir = match Surroundings::here().data_dir().is_ok_and(|usual| usual == data_dir) {
                 true => String::new(),
                 false => format!(" --data-dir {}", data_dir.display()),
@@ -399,7 +362,6 @@ pub(super) fn tell(milestone: Milestone) {
             let desktops = if nodes == 1 { "1 node".to_owned() } else { format!("{nodes} nodes") };
             say(&format!("{name} is ready, in a cluster of {desktops}. For details: gaggle status{dir}"));
         }
-        Milestone::Leaving(line) => aside(&format!("… {line}")),
         Milestone::Stopped => {}
     }
 }

@@ -103,7 +103,6 @@ impl Daemon {
             sleep_request: watch::Sender::default(),
             offer: watch::Sender::new(offer),
             certificate: api.certificate,
-            api_port: api.port,
             leave: api.leave,
             stop_writes: api.leaving,
             stop_api: api.stop,

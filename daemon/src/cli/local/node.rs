@@ -3,9 +3,10 @@
 use super::directory::Directory;
 use crate::app::{self, Milestone};
 use crate::cli::doctor;
-use crate::node::options::{DEFAULT_DOCKER_HOST, DEFAULT_MAX_PODS, UpOptions, Voters, WeakPassphrase};
+use crate::node::options::{DEFAULT_DOCKER_HOST, DEFAULT_MAX_PODS, UpOptions, Voters};
 use anyhow::{Context, Result, anyhow};
 use gaggle_client_base::Place;
+use gaggle_gossip::identity::Strength;
 use gaggle_map::Runs;
 use nix::sys::signal::{Signal, raise};
 use serde::{Deserialize, Serialize};
@@ -73,7 +74,7 @@ fn options(path: &Path) -> Result<UpOptions> {
     let docker = std::env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty());
     Ok(UpOptions {
         passphrase: None,
-        weak_passphrase: WeakPassphrase::Refuse,
+        strength: Strength::Checked,
         name: NAME.parse()?,
         data_dir: path.into(),
         docker_host: docker.as_deref().unwrap_or(DEFAULT_DOCKER_HOST).parse().context("DOCKER_HOST")?,

@@ -18,6 +18,7 @@ pub(crate) use quantity::CpuMillis;
 pub(crate) use quantity::MemoryBytes;
 
 use gaggle_base::paths::Account;
+use gaggle_gossip::identity::Strength;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
@@ -110,15 +111,6 @@ impl fmt::Debug for Passphrase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Phrase(…)")
     }
-}
-
-/// What to do with a passphrase that can be guessed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub(crate) enum WeakPassphrase {
-    #[default]
-    Refuse,
-    /// `--force-weak-passphrase`: for trials on one's own machine.
-    Allow,
 }
 
 /// The name of a node: a DNS-1123 subdomain, as Kubernetes requires of node names.
@@ -293,7 +285,8 @@ pub(crate) enum NodeKind {
 pub(crate) struct UpOptions {
     /// `None`: rejoin the cluster that the data directory remembers, or make a passphrase and found one.
     pub passphrase: Option<Passphrase>,
-    pub(crate) weak_passphrase: WeakPassphrase,
+    /// `Forced` by `--force-weak-passphrase`: for trials on one's own machine.
+    pub(crate) strength: Strength,
     pub name: NodeName,
     /// Absolute.
     pub data_dir: PathBuf,
