@@ -39,6 +39,7 @@ mod workflow;
 
 use clap::Subcommand;
 use gaggle_client_base::{Place, choice, failure};
+use std::io::{IsTerminal, Write};
 
 #[derive(Debug, Subcommand)]
 #[expect(missing_docs, reason = "doc comments here are help text")]
@@ -122,7 +123,17 @@ pub async fn run(place: &Place, command: Command) -> anyhow::Result<()> {
 
 /// Prints a line. A closed standard output is no reason to stop.
 pub fn say(line: &str) {
-    use std::io::Write;
     let mut out = std::io::stdout().lock();
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+}
+
+/// Asks on the terminal before a step that cannot be undone.
+pub fn confirm(question: &str) -> anyhow::Result<bool> {
+    let input = std::io::stdin();
+    anyhow::ensure!(input.is_terminal(), "cannot prompt: stdin is not a terminal. Pass --yes to confirm");
+    write!(std::io::stdout(), "{question} Type yes: ")?;
+    std::io::stdout().flush()?;
+    let mut answer = String::new();
+    input.read_line(&mut answer)?;
+    Ok(answer.trim() == "yes")
 }

@@ -1,10 +1,10 @@
 //! `gaggle recover`: go on with less than half of the desktops, because a person takes the risk.
 
-use super::Place;
+use super::{Place, confirm};
 use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::json::items;
 use serde_json::{Value, json};
-use std::io::{BufRead, IsTerminal, Write};
+use std::io::Write;
 
 /// Continue without the missing nodes after losing quorum
 ///
@@ -38,15 +38,7 @@ pub(crate) async fn run(place: &Place, args: RecoverArgs) -> anyhow::Result<()> 
     let status = connection.get("/gaggle/v1/status", JSON).await?;
     let mut out = std::io::stdout();
     writeln!(out, "{}", risk(&status))?;
-    if !args.yes {
-        let input = std::io::stdin();
-        anyhow::ensure!(input.is_terminal(), "cannot prompt: stdin is not a terminal. Pass --yes to confirm");
-        write!(out, "Continue without them? Type yes: ")?;
-        out.flush()?;
-        let mut answer = String::new();
-        input.lock().read_line(&mut answer)?;
-        anyhow::ensure!(answer.trim() == "yes", "nothing was done");
-    }
+    anyhow::ensure!(args.yes || confirm("Continue without them?")?, "nothing was done");
     let answer = connection.post("/gaggle/v1/recover", &json!({})).await?;
     writeln!(out, "{}", answer["done"].as_str().unwrap_or("done"))?;
     Ok(())

@@ -12,7 +12,6 @@ mod invite;
 mod local;
 mod log;
 mod memory;
-mod prompt;
 #[cfg(test)]
 mod reference;
 mod rekey;

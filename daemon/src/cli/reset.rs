@@ -1,6 +1,5 @@
 //! `gaggle reset`: erase this node's state, so that it can join any cluster as a new node.
 
-use super::prompt::confirm;
 use super::{Place, down, saved_options, say, service};
 use crate::node::datadir::DataDir;
 use crate::node::erase::erase;
@@ -10,6 +9,7 @@ use crate::node::options::DEFAULT_DOCKER_HOST;
 use anyhow::{Context, ensure};
 use gaggle_agent::engine::{Docker, Engine, PodCgroup};
 use gaggle_agent::identity::{CLUSTER, NODE, VOLUMES};
+use gaggle_client::confirm;
 use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::failure::Usage;
 use gaggle_client_base::logins::Logins;

@@ -1,11 +1,9 @@
 //! The check of this machine's ufw or firewalld.
 
 use super::{Finding, Verdict};
-use crate::cli::{Cli, Command, saved_options};
 use crate::node::firewall;
 use crate::node::options::UpOptions;
 use crate::remote::data_port::DEFAULT_DATA_PORT;
-use clap::Parser;
 use gaggle_network::desktop_firewall;
 
 const SUBJECT: &str = "firewall";
@@ -15,7 +13,7 @@ pub(super) async fn check(options: &UpOptions, in_use: Option<Vec<u16>>) -> Vec<
     let ports = in_use.unwrap_or_else(|| {
         firewall::tcp_ports(
             options.listen,
-            saved_data_port(options).unwrap_or(DEFAULT_DATA_PORT),
+            options.data_port.unwrap_or(DEFAULT_DATA_PORT),
             options.api_listen,
         )
     });
@@ -32,9 +30,4 @@ pub(super) async fn check(options: &UpOptions, in_use: Option<Vec<u16>>) -> Vec<
             .on(SUBJECT, format!("cannot read the rules of {name} ({error}): run this again as root")),
     });
     findings.collect()
-}
-
-fn saved_data_port(options: &UpOptions) -> Option<u16> {
-    let Command::Up(defaults) = Cli::try_parse_from(["gaggle", "up"]).ok()?.command else { return None };
-    saved_options::restore(defaults, &options.data_dir).ok()?.0.data_port
 }

@@ -3,8 +3,7 @@
 use super::{Finding, Verdict};
 use crate::cli::Place;
 use crate::control::path_check;
-use axum::http::Method;
-use gaggle_client_base::connection::{Connection, JSON};
+use gaggle_client_base::connection::Connection;
 use gaggle_network::{Probe, Target};
 use serde_json::Value;
 
@@ -13,7 +12,7 @@ const SUBJECT: &str = "pods";
 /// `None` if the daemon is older, or has no pod network, which its status reports.
 pub(super) async fn check(place: &Place) -> Option<Finding> {
     let connection = Connection::open(place).await.ok()?;
-    let probes = match connection.write(Method::POST, path_check::PATH, JSON, &Value::Null).await {
+    let probes = match connection.post(path_check::PATH, &Value::Null).await {
         Err(error) if error.is_not_found() => return None,
         Err(error) => return Some(Verdict::Fail.on(SUBJECT, format!("cannot connect a test pod: {error}"))),
         Ok(answer) => serde_json::from_value::<Vec<Probe>>(answer),

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use axum::http::Method;
 use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_client_base::failure::Usage;
+use gaggle_client_base::json::items;
 use gaggle_gossip::identity::{ClusterKey, InvitationCode};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -28,7 +29,7 @@ fn local_time(seconds: i64) -> String {
 impl Invitations<'_> {
     async fn all(&self) -> Result<Vec<Invitation>> {
         let list = self.connection.get(COLLECTION, JSON).await?;
-        Ok(list["items"].as_array().into_iter().flatten().filter_map(Invitation::of).collect())
+        Ok(items(&list["items"]).iter().filter_map(Invitation::of).collect())
     }
 
     fn is_open(&self, invitation: &Invitation) -> bool {
@@ -55,11 +56,7 @@ impl Invitations<'_> {
         // A guest must not get the namespace of an earlier one.
         let namespaces = self.connection.get("/api/v1/namespaces", JSON).await?;
         let has_guests = |new: &Invitation| {
-            let names = namespaces["items"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .filter_map(|it| it["metadata"]["name"].as_str());
+            let names = items(&namespaces["items"]).iter().filter_map(|it| it["metadata"]["name"].as_str());
             names
                 .filter_map(|name| name.rsplit_once('-'))
                 .any(|(stem, _)| new.account_name(0) == format!("{stem}-1"))
@@ -73,7 +70,7 @@ impl Invitations<'_> {
         let new = new.context(
             "all numbers are taken: revoke invitations, or delete the namespaces of former guests",
         )?;
-        self.connection.write(Method::POST, COLLECTION, JSON, &new.to_object()).await?;
+        self.connection.post(COLLECTION, &new.to_object()).await?;
         eprintln!(
             "The invitation admits {uses} until {}. `gaggle invite --revoke {:04}` ends it. Each machine that joins gets the \
              cluster's key, and has it until `gaggle rekey`.",

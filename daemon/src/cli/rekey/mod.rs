@@ -3,13 +3,12 @@
 mod objects;
 mod recipients;
 
-use super::{Place, hand_over, prompt, say};
+use super::{Place, hand_over, say};
 use crate::node::datadir::{peek_key, peek_remembered};
 use crate::node::keys;
 use crate::rekey::{COMMIT_PATH, PREPARE_PATH, Plan};
 use anyhow::{Context, Result, bail, ensure};
-use axum::http::Method;
-use gaggle_client_base::connection::{Connection, JSON, RequestError};
+use gaggle_client_base::connection::{Connection, RequestError};
 use gaggle_client_base::failure::Usage;
 use gaggle_gossip::identity::{ClusterKey, Passphrase, Strength, spellings};
 use recipients::{Guests, Status};
@@ -88,18 +87,18 @@ pub(super) async fn run(place: &Place, args: RekeyArgs) -> Result<()> {
     let (recipients, listing) =
         Status::fetch(&connection).await?.choose(&peek_remembered(dir).name, guests)?;
     say(&listing);
-    ensure!(args.yes || prompt::confirm("Change the passphrase?")?, "nothing was changed");
+    ensure!(args.yes || gaggle_client::confirm("Change the passphrase?")?, "nothing was changed");
 
     let plan = Plan { key: *key.as_bytes(), recipients };
     plan.write(dir)?;
-    if let Err(error) = connection.write(Method::POST, PREPARE_PATH, JSON, &Value::Null).await {
+    if let Err(error) = connection.post(PREPARE_PATH, &Value::Null).await {
         Plan::remove(dir)?;
         return Err(error.into());
     }
     if chosen.is_none() {
         say(&format!("The new passphrase is stored nowhere. Save it now:\n\n  {}\n", passphrase.as_str()));
     }
-    match connection.write(Method::POST, COMMIT_PATH, JSON, &Value::Null).await {
+    match connection.post(COMMIT_PATH, &Value::Null).await {
         // The daemon may restart before its answer is out.
         Err(RequestError::Broken { .. }) | Ok(_) => finish(place, dir, &plan).await,
         Err(error) => Err(error).context("the rekey is unfinished: run this command again"),

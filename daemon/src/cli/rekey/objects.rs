@@ -2,7 +2,6 @@
 
 use crate::node::pki::Authority;
 use anyhow::Result;
-use axum::http::Method;
 use gaggle_api::tokens::SigningKey;
 use gaggle_client_base::connection::{Connection, JSON};
 use gaggle_gossip::identity::ClusterKey;
@@ -57,8 +56,7 @@ async fn patch(
         return Ok(());
     }
     let path = format!("/api/v1/namespaces/{namespace}/{resource}/{name}");
-    match connection.write(Method::PATCH, &path, "application/merge-patch+json", &json!({"data": data})).await
-    {
+    match connection.patch(&path, &json!({"data": data})).await {
         Err(error) if !error.is_not_found() => Err(error.into()),
         _ => Ok(()),
     }
