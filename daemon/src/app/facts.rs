@@ -119,10 +119,11 @@ pub(crate) fn holds_name(store: &Store, name: &str, peer: &str) -> bool {
 
 /// Whether the group has this node as Ready, or at least in its roster with a problem that is its own.
 pub(crate) fn node_is_ready(store: &Store, name: &str) -> bool {
-    let Some(node) = store.get(&Key::new(nodes(), "", name)) else { return false };
-    let conditions = node.value().pointer("/status/conditions").and_then(|all| all.as_array());
-    conditions
-        .into_iter()
-        .flatten()
-        .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+    store.get(&Key::new(nodes(), "", name)).is_some_and(|node| is_ready(node.value()))
+}
+
+/// Whether a Node object's Ready condition is true.
+pub(super) fn is_ready(node: &serde_json::Value) -> bool {
+    let conditions = gaggle_client_base::json::items(&node["status"]["conditions"]);
+    conditions.iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
 }

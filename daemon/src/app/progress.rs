@@ -76,15 +76,7 @@ fn no_quorum(status: &ConsensusStatus) -> String {
 fn other_nodes(store: &Store, own_name: &str) -> Readiness {
     let resource = facts::nodes();
     let others = store.list(&resource, None).filter(|(key, _)| key.name != own_name);
-    others
-        .map(|(key, node)| {
-            let mut conditions = node.value()["status"]["conditions"].as_array().into_iter().flatten();
-            (
-                key.name,
-                conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True"),
-            )
-        })
-        .collect()
+    others.map(|(key, node)| (key.name, facts::is_ready(node.value()))).collect()
 }
 
 /// Reports at intervals until the saved state is loaded, which takes long with many files in volumes.

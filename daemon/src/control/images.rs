@@ -31,12 +31,9 @@ type Holders = BTreeMap<String, Option<Build>>;
 pub(super) async fn list(
     State(state): State<ControlState>,
     Extension(user): Extension<User>,
-    peers: Option<Extension<ClusterImages>>,
+    Extension(peers): Extension<ClusterImages>,
 ) -> Json<Value> {
-    let mut builds = match peers {
-        Some(peers) => peers.builds().await,
-        None => BTreeMap::new(),
-    };
+    let mut builds = peers.builds().await;
     builds.insert(state.node.clone(), state.agent.image_builds());
     let mut all: BTreeMap<String, Holders> = BTreeMap::new();
     for (node, names) in images_by_node(&state.members.borrow()) {
@@ -93,7 +90,7 @@ pub(super) struct Named {
 /// digests, if a node that has them answers. `pulled` has the architectures whose builds came from the registry and have a digest.
 pub(super) async fn current(
     State(state): State<ControlState>,
-    peers: Option<Extension<ClusterImages>>,
+    Extension(peers): Extension<ClusterImages>,
     Extension(location): Extension<Location>,
     Path(namespace): Path<String>,
     Query(Named { name: image }): Query<Named>,
@@ -124,12 +121,10 @@ pub(super) async fn current(
     for tag in &tags {
         reported.extend(state.agent.image_digests(tag).await);
     }
-    if let Some(peers) = &peers {
-        let digests = futures::future::join_all(tags.iter().map(|tag| peers.digests(tag)));
-        let (by_node, digests) = tokio::join!(peers.builds(), digests);
-        builds.extend(by_node.into_values().filter_map(|mut tags| tags.remove(&name)));
-        reported.extend(digests.into_iter().flatten());
-    }
+    let digests = futures::future::join_all(tags.iter().map(|tag| peers.digests(tag)));
+    let (by_node, digests) = tokio::join!(peers.builds(), digests);
+    builds.extend(by_node.into_values().filter_map(|mut tags| tags.remove(&name)));
+    reported.extend(digests.into_iter().flatten());
     let mut digests = BTreeMap::<_, BTreeSet<_>>::new();
     reported.into_iter().for_each(|(id, known)| digests.entry(id).or_default().extend(known));
     builds.sort_by_key(|build| build.version);
@@ -144,9 +139,9 @@ pub(super) async fn current(
     let pinned = newest.values().map(|id| names::private(&namespace, &images::pinned_name(&image, id)));
     let mut entrypoint = None;
     for name in pinned.chain(newest.is_empty().then(|| name.clone())) {
-        entrypoint = match (state.agent.image_entrypoint(&name).await, &peers) {
-            (None, Some(peers)) => peers.entrypoint(&name).await,
-            (own, _) => own,
+        entrypoint = match state.agent.image_entrypoint(&name).await {
+            None => peers.entrypoint(&name).await,
+            own => own,
         };
         if entrypoint.is_some() {
             break;
@@ -234,35 +229,29 @@ async fn load(state: &ControlState, namespace: &str, audience: Audience, body: B
 
 pub(super) async fn remove_for_all(
     State(state): State<ControlState>,
-    peers: Option<Extension<ClusterImages>>,
+    Extension(peers): Extension<ClusterImages>,
     Query(caller): Query<Caller>,
     Query(Named { name }): Query<Named>,
 ) -> Json<Value> {
     let tags = [names::private(caller.namespace(), &name), names::for_all(&name), familiar(&name)];
-    remove(&state, peers.as_deref(), &tags).await
+    remove(&state, &peers, &tags).await
 }
 
 pub(super) async fn remove_own(
     State(state): State<ControlState>,
-    peers: Option<Extension<ClusterImages>>,
+    Extension(peers): Extension<ClusterImages>,
     Path(namespace): Path<String>,
     Query(Named { name }): Query<Named>,
 ) -> Json<Value> {
     let is_own_tag = names::namespace_of(&name) == Some(&namespace);
     let tag = if is_own_tag { name } else { names::private(&namespace, &name) };
-    remove(&state, peers.as_deref(), &[tag]).await
+    remove(&state, &peers, &[tag]).await
 }
 
-async fn remove(state: &ControlState, peers: Option<&ClusterImages>, tags: &[String]) -> Json<Value> {
+async fn remove(state: &ControlState, peers: &ClusterImages, tags: &[String]) -> Json<Value> {
     let mut answers = BTreeMap::<_, Result<bool, String>>::new();
     for tag in tags {
-        let others = async {
-            match peers {
-                Some(peers) => peers.remove(tag).await,
-                None => Vec::new(),
-            }
-        };
-        let (others, own) = tokio::join!(others, state.agent.remove_image(tag));
+        let (others, own) = tokio::join!(peers.remove(tag), state.agent.remove_image(tag));
         for (node, answer) in others.into_iter().chain([(state.node.clone(), own)]) {
             let earlier = answers.remove(&node).unwrap_or(Ok(false));
             answers.insert(node, earlier.and_then(|was_removed| Ok(answer? || was_removed)));

@@ -123,15 +123,8 @@ impl Watch {
         let since = |known: Option<u64>| Some(known.unwrap_or(now_ms));
         let defied = found == Found::Running && self.is_over(now_ms);
         self.defied_since_ms = if defied { since(self.defied_since_ms) } else { None };
-        match found {
-            Found::Nothing => {
-                (self.clean_since_ms, self.silent_since_ms) = (since(self.clean_since_ms), None)
-            }
-            Found::Running => (self.clean_since_ms, self.silent_since_ms) = (None, None),
-            Found::Silence => {
-                (self.clean_since_ms, self.silent_since_ms) = (None, since(self.silent_since_ms))
-            }
-        }
+        self.clean_since_ms = if found == Found::Nothing { since(self.clean_since_ms) } else { None };
+        self.silent_since_ms = if found == Found::Silence { since(self.silent_since_ms) } else { None };
         let in_vain_since_ms = self.silent_since_ms.or(self.defied_since_ms);
         let seldom = in_vain_since_ms.is_some_and(|since| now_ms.saturating_sub(since) >= SELDOM_AFTER_MS);
         self.look_at_ms = now_ms + if seldom { LOOK_SELDOM_MS } else { LOOK_AGAIN_MS };
