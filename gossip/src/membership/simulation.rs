@@ -6,8 +6,7 @@
 //! cable is cut after the transport's silence. What this does not model is the work of the CPUs and the
 //! transport's own pings.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -93,7 +92,6 @@ impl fmt::Display for Report {
 pub async fn simulate(nodes: usize, seed: u64) -> anyhow::Result<Report> {
     anyhow::ensure!(nodes >= 3, "{nodes} nodes are no cluster: simulate three or more");
     let mut cluster = Cluster::start(nodes, seed).await?;
-    let all: BTreeSet<usize> = (0..nodes).collect();
     cluster
         .run_until("everybody to know everybody", |cluster| {
             cluster.nodes.iter().all(|node| node.alive.len() == nodes && node.complete)
@@ -125,8 +123,8 @@ pub async fn simulate(nodes: usize, seed: u64) -> anyhow::Result<Report> {
         median_and_max(cluster.nodes.iter().filter_map(|node| node.news).map(|at| at - changed).collect());
 
     let some = (nodes / 50).max(1);
-    let crash = cluster.kill(&all, 0..some, Death::Crash).await?;
-    let cut = cluster.kill(&all, some..2 * some, Death::Cut).await?;
+    let crash = cluster.kill(0..some, Death::Crash).await?;
+    let cut = cluster.kill(some..2 * some, Death::Cut).await?;
     Ok(Report { nodes, interval, start, change, crash, cut, bytes, false_deaths: cluster.false_deaths })
 }
 
@@ -168,9 +166,8 @@ struct Cluster {
     config: MembershipConfig,
     epoch: Instant,
     now: Duration,
-    events: BinaryHeap<Reverse<(Duration, u64)>>,
-    /// The events by their order of making, since they cannot be compared.
-    waiting: BTreeMap<u64, Event>,
+    /// By time, and then by their order of making.
+    events: BTreeMap<(Duration, u64), Event>,
     made: u64,
     rng: StdRng,
     false_deaths: usize,
@@ -187,8 +184,7 @@ impl Cluster {
             config,
             epoch,
             now: Duration::ZERO,
-            events: BinaryHeap::new(),
-            waiting: BTreeMap::new(),
+            events: BTreeMap::new(),
             made: 0,
             rng: StdRng::seed_from_u64(seed),
             false_deaths: 0,
@@ -240,8 +236,7 @@ impl Cluster {
 
     fn after(&mut self, delay: Duration, event: Event) {
         self.made += 1;
-        self.events.push(Reverse((self.now + delay, self.made)));
-        self.waiting.insert(self.made, event);
+        self.events.insert((self.now + delay, self.made), event);
     }
 
     async fn run_for(&mut self, time: Duration) -> anyhow::Result<()> {
@@ -269,8 +264,7 @@ impl Cluster {
 
     async fn run(&mut self, mut enough: impl FnMut(&Self) -> bool) -> anyhow::Result<()> {
         while !enough(self) {
-            let Reverse((at, number)) = self.events.pop().context("nothing happens any more")?;
-            let event = self.waiting.remove(&number).context("an event without its matter")?;
+            let ((at, _), event) = self.events.pop_first().context("nothing happens any more")?;
             self.now = at;
             match event {
                 Event::Round(index) => self.round(index).await?,
@@ -386,7 +380,6 @@ impl Cluster {
     /// Kills those nodes at once, and returns when the others have seen it: the median, and all.
     async fn kill(
         &mut self,
-        all: &BTreeSet<usize>,
         victims: std::ops::Range<usize>,
         death: Death,
     ) -> anyhow::Result<(Duration, Duration)> {
@@ -395,7 +388,7 @@ impl Cluster {
             self.nodes[victim].died = Some((at, death));
         }
         let survivors: Vec<usize> =
-            all.iter().copied().filter(|index| self.nodes[*index].died.is_none()).collect();
+            (0..self.nodes.len()).filter(|index| self.nodes[*index].died.is_none()).collect();
         let mut seen: BTreeMap<(usize, usize), Duration> = BTreeMap::new();
         while seen.len() < survivors.len() * victims.len() {
             anyhow::ensure!(self.now < at + GIVES_UP, "the dead are never seen to be dead");
