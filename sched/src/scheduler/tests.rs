@@ -29,8 +29,7 @@ fn add_nodes(world: &mut World, names: &[&str], cpu: &str) {
     }
 }
 
-pub(super) fn pod(world: &mut World, name: &str, spec: Value) -> Key {
-    let mut spec = spec;
+pub(super) fn pod(world: &mut World, name: &str, mut spec: Value) -> Key {
     if spec.get("containers").is_none() {
         spec["containers"] = json!([{"name": "main", "image": "busybox"}]);
     }

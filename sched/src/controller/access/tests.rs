@@ -1,6 +1,5 @@
 use super::*;
 use crate::controller::harness::World;
-use crate::state::{Expect, Write};
 
 fn role(world: &World, name: &str) -> Arc<ClusterRole> {
     world.store.get_as::<ClusterRole>("", name).unwrap()
@@ -43,8 +42,7 @@ fn a_role_of_ones_own_becomes_part_of_those_that_it_names_and_leaves_them_again(
     for name in ["view", "edit", "admin"] {
         assert!(allows(&role(&world, name), "list", "geese"), "{name}");
     }
-    let gone = Write::delete(geese, Expect::Present);
-    world.txn(gone.into());
+    world.delete(&geese);
     world.run();
     for name in ["view", "edit", "admin"] {
         assert!(!allows(&role(&world, name), "list", "geese"), "{name}");
@@ -56,17 +54,12 @@ fn what_was_deleted_comes_back_and_what_people_made_their_own_stays() {
     let mut world = World::new(3);
     world.run();
     let key = |name: &str| Key::of::<ClusterRole>("", name);
-    let gone = Write::delete(key("system:discovery"), Expect::Present);
-    world.txn(gone.into());
-    let own = world.store.get(&key("system:basic-user")).unwrap().clone();
-    let edited = edit_object(&key("system:basic-user"), &own, |value| {
-        set(value, &["metadata", "annotations", bootstrap::AUTOUPDATE], json!("false"));
-        set(value, &["rules"], json!([]));
+    world.delete(&key("system:discovery"));
+    world.edit(&key("system:basic-user"), |value| {
+        value["metadata"]["annotations"][bootstrap::AUTOUPDATE] = json!("false");
+        value["rules"] = json!([]);
     });
-    world.txn(edited.into());
-    let lacking = world.store.get(&key("system:monitoring")).unwrap().clone();
-    let edited = edit_object(&key("system:monitoring"), &lacking, |value| set(value, &["rules"], json!([])));
-    world.txn(edited.into());
+    world.edit(&key("system:monitoring"), |value| value["rules"] = json!([]));
     world.run();
     assert_eq!(role(&world, "system:discovery").rules.as_ref().map(Vec::len), Some(1));
     assert_eq!(role(&world, "system:basic-user").rules.as_ref().map_or(0, Vec::len), 0);

@@ -19,8 +19,7 @@ fn ready(node: &Value) -> &str {
     conditions.iter().find(|one| one["type"] == "Ready").unwrap()["status"].as_str().unwrap()
 }
 
-fn pod(world: &mut World, name: &str, spec: Value) -> Key {
-    let mut spec = spec;
+fn pod(world: &mut World, name: &str, mut spec: Value) -> Key {
     spec["containers"] = json!([{"name": "main", "image": "web"}]);
     world.create::<Pod>("default", name, json!({"metadata": {}, "spec": spec}))
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::controller::harness::{Act, World};
+use crate::controller::harness::World;
 use serde_json::json;
 
 fn manifest(replicas: i32) -> serde_json::Value {
@@ -68,7 +68,7 @@ fn pods_that_do_not_serve_go_first() {
 fn many_pods_come_in_bounded_plans() {
     let mut world = World::new(4);
     world.create::<ReplicaSet>("default", "web", manifest(1201));
-    world.settle(&mut |_| Act::Serve, &mut |_| ());
+    world.run();
     assert_eq!(world.pods().len(), 1201);
 }
 
@@ -83,7 +83,7 @@ fn large_pods_come_in_small_numbers() {
     let sizes = plan.writes.iter().map(|txn| serde_json::to_string(txn).unwrap().len());
     assert!(sizes.max().unwrap() < 2 << 20);
     assert_eq!(plan.requeue_after, Some(Duration::ZERO));
-    world.settle(&mut |_| Act::Serve, &mut |_| ());
+    world.run();
     assert_eq!(world.pods().len(), 300);
 }
 

@@ -7,8 +7,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-fn manifest(spec: Value) -> Value {
-    let mut spec = spec;
+fn manifest(mut spec: Value) -> Value {
     spec["template"] = json!({
         "metadata": {},
         "spec": {"restartPolicy": "Never", "containers": [{"name": "main", "image": "busybox"}]}
