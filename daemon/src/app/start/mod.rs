@@ -79,7 +79,7 @@ impl Daemon {
             offer.labels.insert(CONFINED_LABEL.into(), "true".into());
             report(Milestone::Step(CONFINED.into()));
         }
-        let owner = owner::watch(owner::Sources::default());
+        let owner = owner::watch();
         let power =
             Power::watch(setup.node(), cluster.view.clone(), owner.clone(), workloads.availability.clone());
         Ok(Self {

@@ -14,13 +14,19 @@ pub(crate) use share::{Pause, local_minute};
 
 use activity::Activity;
 use gaggle_common::tasks;
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
 /// How often it is looked.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// One directory a battery or power supply.
+const POWER: &str = "/sys/class/power_supply";
+/// Where terminals are.
+const DEVICES: &str = "/dev";
+/// The control groups.
+const GROUPS: &str = "/sys/fs/cgroup";
 
 /// What is known. `None`: there is no such thing here, or the system does not tell.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,33 +35,12 @@ pub(crate) struct OwnerState {
     pub(crate) active: Option<bool>,
 }
 
-/// Where the system tells it.
-#[derive(Clone, Debug)]
-pub(crate) struct Sources {
-    /// One directory a battery or power supply.
-    pub power: PathBuf,
-    /// Where terminals are.
-    pub(crate) devices: PathBuf,
-    /// The control groups.
-    pub groups: PathBuf,
-}
-
-impl Default for Sources {
-    fn default() -> Self {
-        Self {
-            power: "/sys/class/power_supply".into(),
-            devices: "/dev".into(),
-            groups: "/sys/fs/cgroup".into(),
-        }
-    }
-}
-
 /// Looks for ever, and tells what it sees; the first look is made before this returns.
-pub(crate) fn watch(sources: Sources) -> watch::Receiver<OwnerState> {
+pub(crate) fn watch() -> watch::Receiver<OwnerState> {
     let mut activity = Activity::default();
     let mut look = move || OwnerState {
-        on_battery: battery::on_battery(&sources.power),
-        active: activity.look(&sources.devices, &sources.groups, Instant::now(), SystemTime::now()),
+        on_battery: battery::on_battery(Path::new(POWER)),
+        active: activity.look(Path::new(DEVICES), Path::new(GROUPS), Instant::now(), SystemTime::now()),
     };
     let (told, seen) = watch::channel(look());
     tasks::spawn("owner activity", async move {
