@@ -52,9 +52,9 @@ pub(crate) fn page(listing: &[(Name, Ino, Kind)], offset: u64, mut reply: DirEnt
     reply.build()
 }
 
-fn describe(Stat { inode, size, links }: Stat, mode: ReadMode) -> (Duration, FileAttr) {
+pub(crate) fn file_attr(Stat { inode, size, links }: Stat, mode: ReadMode) -> FileAttr {
     let time = Timestamp::from_nanosecond(inode.mtime_ns.into()).map_or(UNIX_EPOCH, Into::into);
-    let attr = FileAttr {
+    FileAttr {
         ino: INodeNo(inode.ino),
         size,
         blocks: size.div_ceil(512),
@@ -70,18 +70,20 @@ fn describe(Stat { inode, size, links }: Stat, mode: ReadMode) -> (Duration, Fil
         rdev: 0,
         flags: 0,
         blksize: mode.block_bytes(),
-    };
-    (if inode.is_directory() { DIRECTORY_TTL } else { Duration::ZERO }, attr)
+    }
+}
+
+fn ttl(stat: &Stat) -> Duration {
+    if stat.inode.is_directory() { DIRECTORY_TTL } else { Duration::ZERO }
 }
 
 pub(crate) fn entry(stat: Stat, mode: ReadMode) -> EntryResponse {
-    let (ttl, attr) = describe(stat, mode);
-    EntryResponse::new(ttl, ttl, attr, Generation(0))
+    let ttl = ttl(&stat);
+    EntryResponse::new(ttl, ttl, file_attr(stat, mode), Generation(0))
 }
 
 pub(crate) fn attr(stat: Stat, mode: ReadMode) -> AttrResponse {
-    let (ttl, attr) = describe(stat, mode);
-    AttrResponse::new(ttl, attr)
+    AttrResponse::new(ttl(&stat), file_attr(stat, mode))
 }
 
 pub(crate) fn name_of(name: &OsStr) -> Name {

@@ -4,8 +4,9 @@ use super::file::OpenFile;
 use super::local::LocalFile;
 use super::{Passed, Volume};
 use crate::mount::caller::while_wanted;
+use crate::mount::file::Stat;
 use crate::mount::fuse::Session;
-use crate::mount::fuse::convert::{file_type, page};
+use crate::mount::fuse::convert::{file_attr, page};
 use crate::mount::read_mode::{ReadMode, ReadModes, is_root_file};
 use crate::served;
 use crate::storage::locked;
@@ -18,8 +19,7 @@ use fuser::{
     MountOption, OpenAccMode, OpenFlags,
 };
 use gaggle_base::served::{Attributes, CHUNK_BYTES, Failure, child};
-use gaggle_sched::storage::{Ino, Kind, ROOT};
-use k8s_openapi::jiff::Timestamp;
+use gaggle_sched::storage::{Ino, Inode, Kind, ROOT};
 use serde_bytes::ByteBuf;
 use std::collections::HashMap;
 use std::ffi::OsStr;
@@ -27,7 +27,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 /// How long the kernel may cache a directory's name. That of a file is looked up each time, to find its newest version.
 const DIRECTORY_TTL: Duration = Duration::from_secs(1);
@@ -94,24 +94,8 @@ fn kind(attributes: &Attributes) -> Kind {
 }
 
 fn describe(ino: Ino, attributes: &Attributes, mode: ReadMode) -> FileAttr {
-    let time = Timestamp::from_nanosecond(attributes.mtime_ns.into()).map_or(UNIX_EPOCH, Into::into);
-    FileAttr {
-        ino: INodeNo(ino),
-        size: attributes.size,
-        blocks: attributes.size.div_ceil(512),
-        atime: time,
-        mtime: time,
-        ctime: time,
-        crtime: time,
-        kind: file_type(kind(attributes)),
-        perm: attributes.mode(),
-        nlink: 1,
-        uid: 0,
-        gid: 0,
-        rdev: 0,
-        flags: 0,
-        blksize: mode.block_bytes(),
-    }
+    let inode = Inode::new(ino, kind(attributes), attributes.mode(), attributes.mtime_ns);
+    file_attr(Stat { inode, size: attributes.size, links: 1 }, mode)
 }
 
 impl FileSystem {
