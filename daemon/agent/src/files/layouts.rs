@@ -40,8 +40,7 @@ impl Layouts {
             pod_volumes(pod).filter(|volume| volume.empty_dir.is_some()).map(|volume| &volume.name);
         let names: Vec<_> =
             [&id.namespace, &id.name].into_iter().chain(writable).map(String::as_str).collect();
-        let digest: String =
-            Sha256::digest(names.join("/")).iter().map(|byte| format!("{byte:02x}")).collect();
+        let digest = format!("{:x}", Sha256::digest(names.join("/")));
         let record = self.records.join(&id.uid);
         match fs::read_link(&record) {
             Ok(recorded) if recorded == Path::new(&digest) => Ok(()),

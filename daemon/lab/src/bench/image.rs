@@ -5,7 +5,6 @@ use super::{Bench, machine, outcome};
 use anyhow::{Context, Result, ensure};
 use gaggle_sched::images::names;
 use sha2::{Digest, Sha256};
-use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -185,10 +184,7 @@ fn digest_of(layer: &Path) -> Result<String> {
 }
 
 fn digest(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    format!("{:x}", Sha256::digest(bytes))
 }
 
 fn architecture() -> &'static str {

@@ -230,7 +230,7 @@ fn content(platform: [&str; 2], layers: &[String], config: ImageConfig) -> Strin
     let sets = [config.exposed_ports, config.volumes].map(|set| BTreeSet::from_iter(set.unwrap_or_default()));
     let labels = BTreeMap::from_iter(config.labels.unwrap_or_default());
     let all = json!([platform, layers, texts, lists.map(Option::unwrap_or_default), sets, labels]);
-    Sha256::digest(all.to_string()).iter().map(|byte| format!("{byte:02x}")).collect()
+    format!("{:x}", Sha256::digest(all.to_string()))
 }
 
 /// Puts the negotiated API version before the path. bollard loses it, and the engine would then answer in

@@ -89,9 +89,7 @@ impl Docker {
         let made = tokio::fs::create_dir_all(source).await;
         made.map_err(|error| EngineError::Refused(format!("cannot create {}: {error}", source.display())))?;
         let source = source.to_string_lossy().into_owned();
-        let suffix: String =
-            Sha256::digest(&source).iter().take(6).map(|byte| format!("{byte:02x}")).collect();
-        let name = format!("gaggle_trial_{suffix}");
+        let name = format!("gaggle_trial_{:.12x}", Sha256::digest(&source));
         let mut body = translate::create_body(&ContainerSpec {
             image: PAUSE_IMAGE.to_owned(),
             mounts: vec![Mount::Bind {

@@ -92,8 +92,7 @@ fn append_blob(
     }
     let mut hashed = Hashed(file, Sha256::new());
     out.append_data(&mut header, path, &mut hashed)?;
-    let hex: String = hashed.1.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
-    Ok(Blob { media_type, digest: format!("sha256:{hex}"), size })
+    Ok(Blob { media_type, digest: format!("sha256:{:x}", hashed.1.finalize()), size })
 }
 
 /// Ends the archive as an OCI layout of one image.
