@@ -410,7 +410,7 @@ pub struct Attachment {
 }
 
 /// How far a pull has come.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PullProgress {
     /// The layer concerned; empty for the whole image.
     pub(crate) layer: String,

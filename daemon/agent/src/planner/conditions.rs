@@ -12,10 +12,6 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
-    pub(super) fn holds() -> Self {
-        Self { holds: true, reason: None, message: None }
-    }
-
     pub(super) fn not(reason: &'static str, message: impl Into<Option<String>>) -> Self {
         Self { holds: false, reason: Some(reason), message: message.into() }
     }

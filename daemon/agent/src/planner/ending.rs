@@ -5,7 +5,7 @@ use super::backoff::after;
 use super::draft::{Draft, Verdict, Waiting};
 use super::input::Input;
 use super::interruption;
-use super::standing::{Current, PodStanding};
+use super::standing::PodStanding;
 use crate::engine::RunState;
 use crate::hold::May;
 use crate::identity::{Observed, Role};
@@ -60,7 +60,11 @@ pub(super) fn ending(input: &Input, standing: &PodStanding, draft: &mut Draft) -
         draft.wake(at);
         return None;
     }
-    draft.verdict = Some(deadline_verdict());
+    draft.verdict = Some(Verdict {
+        reason: "DeadlineExceeded".to_owned(),
+        message: "Pod was active on the node longer than the specified deadline".to_owned(),
+        disrupted: false,
+    });
     Some(Ending::OutOfTime)
 }
 
@@ -203,19 +207,4 @@ pub(super) fn grace(input: &Input) -> Duration {
     let asked = metadata.deletion_timestamp.as_ref().and(metadata.deletion_grace_period_seconds);
     let seconds = asked.or_else(|| spec?.termination_grace_period_seconds);
     seconds.map_or(DEFAULT_GRACE, |seconds| Duration::from_secs(u64::try_from(seconds).unwrap_or_default()))
-}
-
-/// Whether every container that the pod's termination waits for has exited.
-pub(crate) fn nothing_runs(pod: &PodStanding) -> bool {
-    pod.all()
-        .all(|standing| matches!(standing.current, Current::Ended(_) | Current::Absent | Current::Created(_)))
-}
-
-/// The failure of a pod that exceeded its deadline.
-fn deadline_verdict() -> Verdict {
-    Verdict {
-        reason: "DeadlineExceeded".to_owned(),
-        message: "Pod was active on the node longer than the specified deadline".to_owned(),
-        disrupted: false,
-    }
 }

@@ -149,15 +149,11 @@ fn fetch(
     }
     match (known.state, &known.failure) {
         (PullState::Done, _) if present => Ok(()),
-        // It was removed since, or replaced by an image of another architecture.
-        (PullState::Done, _) => {
-            pull(draft);
-            Err(creating())
-        }
         (PullState::Pending, None) => Err(creating()),
         // The image has arrived by another route.
         (PullState::Failed, _) if current && !is_new && pull_policy(container) != "Always" => Ok(()),
-        (PullState::Failed, None) => {
+        // A pulled image was removed since, or replaced by one of another architecture.
+        (PullState::Done, _) | (PullState::Failed, None) => {
             pull(draft);
             Err(creating())
         }

@@ -7,7 +7,7 @@ use super::input::Input;
 use super::memory::Hook;
 use super::standing::{Current, Ended, PodStanding, Standing};
 use super::{ending, images};
-use crate::identity::spec_hash;
+use crate::identity::{Observed, spec_hash};
 use crate::spec::{self, Volume, is_sidecar, is_workflow_step};
 use gaggle_sched::controller::node::FIXED_RESTART_DELAY;
 use gaggle_sched::state::Key;
@@ -96,10 +96,12 @@ fn tidy(pod: &PodStanding, draft: &mut Draft) {
         let kept = usize::from(!standing.is_absent());
         surplus.extend(standing.older.iter().rev().skip(kept).filter(|older| !older.is_running()));
     }
-    for observed in surplus {
-        // The newer container shares the memory volumes.
-        draft.actions.push(Action::Remove { id: observed.id.clone(), volumes: Vec::new(), is_over: false });
-    }
+    draft.actions.extend(surplus.into_iter().map(discard));
+}
+
+/// Removes a container, but not the memory volumes, which the newer one shares.
+fn discard(observed: &Observed) -> Action {
+    Action::Remove { id: observed.id.clone(), volumes: Vec::new(), is_over: false }
 }
 
 /// A sandbox that exited (engine restart, reboot) loses its network. Its remaining containers are stopped, and the pod continues
@@ -109,13 +111,7 @@ fn sandbox_is_lost(input: &Input, pod: &PodStanding, draft: &mut Draft) -> bool 
     match pod.sandbox {
         Some(sandbox) if sandbox.is_running() => return false,
         None if running.peek().is_none() => return false,
-        Some(sandbox) if running.peek().is_none() => {
-            draft.actions.push(Action::Remove {
-                id: sandbox.id.clone(),
-                volumes: Vec::new(),
-                is_over: false,
-            });
-        }
+        Some(sandbox) if running.peek().is_none() => draft.actions.push(discard(sandbox)),
         _ => {
             for (container, observed) in running {
                 let why = "Pod sandbox changed, it will be killed and re-created.";
@@ -242,11 +238,7 @@ impl Starts<'_, '_> {
             Current::Starting { .. } => self.wait(standing, Waiting::new("ContainerCreating", "")),
             // Left behind by an incomplete start.
             Current::Created(observed) => {
-                self.draft.actions.push(Action::Remove {
-                    id: observed.id.clone(),
-                    volumes: Vec::new(),
-                    is_over: false,
-                });
+                self.draft.actions.push(discard(observed));
                 self.wait(standing, Waiting::new("ContainerCreating", ""));
             }
             Current::Absent => self.start(standing),
@@ -311,20 +303,15 @@ impl Starts<'_, '_> {
             && self.input.now < refusal.retry_at()
         {
             self.draft.wake(refusal.retry_at());
-            let waiting = Waiting::new(refusal.reason, refusal.message.clone());
-            self.wait(standing, waiting);
-            return;
+            return self.wait(standing, Waiting::new(refusal.reason, refusal.message.clone()));
         }
         if self.volumes.is_none() {
             match spec::volumes(&self.input.context) {
                 Ok(volumes) => self.volumes = Some(volumes),
                 // As the kubelet does: the pod waits for its volumes, with a FailedMount event.
                 Err(error) => {
-                    self.wait(
-                        standing,
-                        Waiting::new("ContainerCreating", format!("MountVolume.SetUp failed: {error}")),
-                    );
-                    return;
+                    let why = format!("MountVolume.SetUp failed: {error}");
+                    return self.wait(standing, Waiting::new("ContainerCreating", why));
                 }
             }
         }

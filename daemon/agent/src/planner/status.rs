@@ -3,9 +3,9 @@
 use super::conditions::{self, Verdict as Condition};
 use super::draft::{Draft, Waiting};
 use super::input::Input;
+use super::interruption;
 use super::running::{blocks_start, has_started, restarts};
 use super::standing::{Current, PodStanding, Standing};
-use super::{ending, interruption};
 use crate::spec::{is_sidecar, qos_class};
 use gaggle_sched::controller::DISRUPTION_TARGET;
 use gaggle_sched::controller::identity::HELD;
@@ -235,7 +235,7 @@ pub(super) fn phase(input: &Input, pod: &PodStanding, draft: &Draft) -> (&'stati
         return ("Running", Why::default());
     }
     if let Some(verdict) = &draft.verdict
-        && ending::nothing_runs(pod)
+        && pod.running().next().is_none()
     {
         return ("Failed", (Some(verdict.reason.clone()), Some(verdict.message.clone())));
     }
@@ -292,7 +292,7 @@ fn own_conditions(
     let containers_ready = || match phase {
         "Succeeded" => Condition::not("PodCompleted", None),
         "Failed" => Condition::not("PodFailed", None),
-        _ if unready.is_empty() => Condition::holds(),
+        _ if unready.is_empty() => Condition::plain(true),
         _ => Condition::not(
             "ContainersNotReady",
             format!("containers with unready status: [{}]", unready.join(" ")),

@@ -58,10 +58,7 @@ impl Docker {
                     .extend(memberships);
             }
             None if is_strict => {
-                let user = match &spec.user {
-                    Some(user) => user.clone(),
-                    None => self.image_user(&spec.image).await?,
-                };
+                let user = self.user_of(spec).await?;
                 if !user.contains(':') {
                     let (user, accounts) =
                         (if user.is_empty() { "0" } else { &user }, self.accounts(spec).await?);
@@ -74,12 +71,16 @@ impl Docker {
         Ok(())
     }
 
+    async fn user_of(&self, spec: &ContainerSpec) -> Result<String, EngineError> {
+        match &spec.user {
+            Some(user) => Ok(user.clone()),
+            None => self.image_user(&spec.image).await,
+        }
+    }
+
     /// The numbers of the user and the group that a container runs as.
     pub(super) async fn ids(&self, spec: &ContainerSpec) -> Result<(u64, u64), EngineError> {
-        let given = match &spec.user {
-            Some(user) => user.clone(),
-            None => self.image_user(&spec.image).await?,
-        };
+        let given = self.user_of(spec).await?;
         let (user, group) = given.split_once(':').unwrap_or((&given, ""));
         if user.is_empty() || user.parse::<u64>().is_ok() {
             return Ok((user.parse().unwrap_or(0), group.parse().unwrap_or(0)));

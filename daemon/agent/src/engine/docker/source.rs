@@ -21,12 +21,7 @@ pub(super) fn pull(
     let host = std::env::var(VARIABLE).ok()?;
     let docker = docker.clone();
     let image = image.to_owned();
-    let progress = PullProgress {
-        layer: String::new(),
-        status: "Copying".to_owned(),
-        current_bytes: None,
-        total_bytes: None,
-    };
+    let progress = PullProgress { status: "Copying".to_owned(), ..PullProgress::default() };
     // After a first line of progress, a pull may take long.
     let started = stream::iter([Ok(progress.clone())]);
     let copied = stream::once(async move { copy(&docker, &host, &image).await.map(|()| progress) });
