@@ -153,21 +153,16 @@ mod tests {
         assert_eq!(expect, Expect::Absent);
         assert_eq!((&value["metadata"]["uid"], &value["spec"]["nodeName"]), (&json!("u"), &json!("ada")));
         assert_eq!(value["metadata"]["ownerReferences"][0]["uid"], "new");
-        assert_eq!(
-            value["metadata"]["annotations"][DELETION_COST], "1",
-            "those that were made here go first"
-        );
+        let cost_of = |pod: Value| {
+            let Offer::Make(write) = offered(&[node(), set("1", 2)], pod) else { panic!("it is wanted") };
+            let Write::Put { value, .. } = *write else { panic!("{write:?}") };
+            value["metadata"]["annotations"][DELETION_COST].clone()
+        };
+        assert_eq!(cost_of(pod()), "1", "those that were made here go first");
         let priced = with("/metadata/annotations", json!({DELETION_COST: "-3"}));
-        let Offer::Make(write) = offered(&[node(), set("1", 2)], priced) else { panic!("it is wanted") };
-        let Write::Put { value, .. } = *write else { panic!("{write:?}") };
-        assert_eq!(value["metadata"]["annotations"][DELETION_COST], "-3", "people's word counts");
+        assert_eq!(cost_of(priced), "-3", "people's word counts");
         let new = with("/status/conditions", json!([{"type": "Ready", "status": "False"}]));
-        let Offer::Make(write) = offered(&[node(), set("1", 2)], new) else { panic!("it is wanted") };
-        let Write::Put { value, .. } = *write else { panic!("{write:?}") };
-        assert_eq!(
-            value["metadata"]["annotations"][DELETION_COST], "-1",
-            "it had not come up before its group yielded"
-        );
+        assert_eq!(cost_of(new), "-1", "it had not come up before its group yielded");
     }
 
     #[test]

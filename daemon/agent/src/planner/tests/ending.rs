@@ -4,8 +4,7 @@ use super::*;
 
 #[test]
 fn deletion_stops_removes_and_forgets() {
-    let mut world = World::new(containers(&["a", "b"], "Always"));
-    world.rest();
+    let mut world = World::at_rest(containers(&["a", "b"], "Always"));
     world.exit("b", 1);
     world.delete();
     let plan = world.step();
@@ -31,8 +30,7 @@ fn with_sidecars() -> World {
     let mut spec = containers(&["main"], "Always");
     let sidecar = |name: &str| json!({"name": name, "image": "app:1", "restartPolicy": "Always"});
     spec["initContainers"] = json!([sidecar("proxy"), sidecar("log"), sidecar("sync")]);
-    let mut world = World::new(spec);
-    world.rest();
+    let mut world = World::at_rest(spec);
     world.delete();
     world.pod.metadata.deletion_grace_period_seconds = Some(30);
     world
@@ -63,9 +61,8 @@ fn when_the_grace_is_over_nobody_waits_for_another() {
 
 #[test]
 fn a_shorter_grace_period_is_obeyed() {
-    let mut world = World::new(containers(&["a"], "Always"));
-    world.rest();
-    let id = world.observed.iter().find(|observed| observed.role != Role::Sandbox).unwrap().id.clone();
+    let mut world = World::at_rest(containers(&["a"], "Always"));
+    let id = world.id_of("a");
     world.delete();
     world.memory.stopping.insert(id, at(300));
     assert_eq!(world.plan().actions.len(), 1);
@@ -77,8 +74,7 @@ fn a_shorter_grace_period_is_obeyed() {
 fn an_active_deadline_ends_a_pod() {
     let mut spec = containers(&["a"], "Always");
     spec["activeDeadlineSeconds"] = json!(60);
-    let mut world = World::new(spec);
-    world.rest();
+    let mut world = World::at_rest(spec);
     assert_eq!(world.plan().wake_at, Some(at(60)));
     world.wait(60);
     let status = world.rest();
@@ -92,8 +88,7 @@ fn an_active_deadline_ends_a_pod() {
 
 #[test]
 fn orphans_are_stopped_before_they_are_removed() {
-    let mut world = World::new(containers(&["a"], "Always"));
-    world.rest();
+    let mut world = World::at_rest(containers(&["a"], "Always"));
     let actions = clear_away(world.observed.iter(), &world.memory);
     assert!(matches!(&actions[..], [Action::Stop { .. }]), "{actions:?}");
     actions.into_iter().for_each(|action| world.perform(action));

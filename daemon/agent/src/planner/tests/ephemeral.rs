@@ -14,17 +14,11 @@ fn state_of(world: &World, name: &str) -> ContainerStatus {
     all.into_iter().find(|status| status.name == name).unwrap().clone()
 }
 
-fn id_of(world: &World, name: &str) -> String {
-    let role = Role::Container(name.to_owned());
-    world.observed.iter().find(|observed| observed.role == role).unwrap().id.clone()
-}
-
 #[test]
 fn one_that_is_added_runs_once_beside_the_others() {
-    let mut world = World::new(containers(&["main"], "Always"));
-    world.rest();
+    let mut world = World::at_rest(containers(&["main"], "Always"));
     add(&mut world, "probe", "main");
-    let (main, plan) = (id_of(&world, "main"), world.plan());
+    let (main, plan) = (world.id_of("main"), world.plan());
     let [Action::StartContainer { name, spec, .. }] = plan.actions.as_slice() else {
         panic!("{:?}", plan.actions)
     };
@@ -47,8 +41,7 @@ fn one_that_is_added_runs_once_beside_the_others() {
 fn one_whose_target_does_not_run_says_so_and_waits() {
     let mut spec = containers(&["main"], "Always");
     spec["initContainers"] = json!([{"name": "first", "image": "app:1"}]);
-    let mut world = World::new(spec);
-    world.rest();
+    let mut world = World::at_rest(spec);
     add(&mut world, "probe", "main");
     add(&mut world, "free", "");
     world.rest();
@@ -66,8 +59,7 @@ fn one_whose_target_does_not_run_says_so_and_waits() {
 
 #[test]
 fn none_holds_up_the_end_of_its_pod() {
-    let mut world = World::new(containers(&["main"], "Never"));
-    world.rest();
+    let mut world = World::at_rest(containers(&["main"], "Never"));
     add(&mut world, "probe", "");
     world.rest();
 

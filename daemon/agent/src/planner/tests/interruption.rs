@@ -118,8 +118,7 @@ fn a_bare_pod_that_was_cut_off_never_succeeds() {
         ("OnFailure", 137, "Running"),
         ("Always", 0, "Running"),
     ] {
-        let mut world = World::new(containers(&["a"], policy));
-        world.rest();
+        let mut world = World::at_rest(containers(&["a"], policy));
         world.wait(60);
         end_sandbox(&mut world);
         world.exit("a", code);

@@ -13,7 +13,7 @@ use crate::engine::{Exit, Image, RunState};
 use crate::identity::Owner;
 use crate::spec::Context;
 use crate::spec::Desktop;
-use gaggle_sched::state::Store;
+use gaggle_sched::state::{Expect, Key, Store, Write};
 use k8s_openapi::api::core::v1::PodStatus;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::jiff::Timestamp;
@@ -79,6 +79,22 @@ impl World {
             pulls_fail: false,
             may: May::Run,
         }
+    }
+
+    /// A world whose pod has come as far as it can by itself.
+    fn at_rest(spec: Value) -> Self {
+        let mut world = Self::new(spec);
+        world.rest();
+        world
+    }
+
+    fn put(&mut self, key: Key, value: Value) {
+        self.store.apply(&Write::Put { key, value, expect: Expect::Any, intent: None }.into()).unwrap();
+    }
+
+    fn id_of(&self, name: &str) -> String {
+        let role = Role::Container(name.to_owned());
+        self.observed.iter().find(|observed| observed.role == role).unwrap().id.clone()
     }
 
     fn plan(&self) -> Plan {

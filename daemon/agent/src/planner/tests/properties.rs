@@ -87,8 +87,7 @@ proptest! {
     /// A container that always fails is tried for ever, but not more often than the back-off allows.
     #[test]
     fn back_off_is_bounded(runs_s in proptest::collection::vec(0..30i64, 30)) {
-        let mut world = World::new(containers(&["a"], "OnFailure"));
-        world.rest();
+        let mut world = World::at_rest(containers(&["a"], "OnFailure"));
         for (crash, run) in runs_s.into_iter().enumerate() {
             world.wait(run);
             world.exit("a", 1);

@@ -12,8 +12,7 @@ fn restart_policies_decide_what_an_end_means() {
         ("Always", 0, "Running", true),
         ("Always", 1, "Running", true),
     ] {
-        let mut world = World::new(containers(&["a"], policy));
-        world.rest();
+        let mut world = World::at_rest(containers(&["a"], policy));
         world.wait(3);
         world.exit("a", code);
         let status = world.rest();
@@ -31,8 +30,7 @@ fn restart_policies_decide_what_an_end_means() {
 
 #[test]
 fn crashes_back_off_and_a_good_run_forgives() {
-    let mut world = World::new(containers(&["a"], "Always"));
-    world.rest();
+    let mut world = World::at_rest(containers(&["a"], "Always"));
     for (crash, delay) in [0, 10, 20, 40, 80, 160, 300, 300].into_iter().enumerate() {
         world.wait(1);
         world.exit("a", 1);
@@ -64,8 +62,7 @@ fn crashes_back_off_and_a_good_run_forgives() {
 /// A kubelet forgets it, too: a desktop that is switched off again and again would leave its pods waiting for minutes.
 #[test]
 fn a_daemon_that_was_restarted_holds_no_earlier_crash_against_a_container() {
-    let mut world = World::new(containers(&["a"], "Always"));
-    world.rest();
+    let mut world = World::at_rest(containers(&["a"], "Always"));
     for starts in 2..6 {
         world.memory = Memory::new(world.now);
         world.wait(1);
@@ -79,8 +76,7 @@ fn a_daemon_that_was_restarted_holds_no_earlier_crash_against_a_container() {
 fn a_failed_init_container_fails_a_pod_that_never_restarts() {
     let mut spec = containers(&["main"], "Never");
     spec["initContainers"] = json!([{"name": "one", "image": "app:1"}]);
-    let mut world = World::new(spec);
-    world.rest();
+    let mut world = World::at_rest(spec);
     world.exit("one", 2);
     assert_eq!(world.rest().phase.as_deref(), Some("Failed"));
     assert_eq!(world.starts.len(), 1);
@@ -90,8 +86,7 @@ fn a_failed_init_container_fails_a_pod_that_never_restarts() {
 /// As after a restart of the desktop.
 #[test]
 fn a_pod_that_ended_together_with_its_sandbox_leaves_no_files() {
-    let mut world = World::new(containers(&["main"], "Never"));
-    world.rest();
+    let mut world = World::at_rest(containers(&["main"], "Never"));
     world.end(|_| true, 0);
     // The sandbox is the evidence of the interruption, so it stays until that is reported.
     assert_eq!(world.step().status.phase.as_deref(), Some("Failed"));
@@ -101,8 +96,7 @@ fn a_pod_that_ended_together_with_its_sandbox_leaves_no_files() {
 
 #[test]
 fn a_lost_sandbox_is_made_anew_with_its_containers() {
-    let mut world = World::new(containers(&["a"], "Always"));
-    world.rest();
+    let mut world = World::at_rest(containers(&["a"], "Always"));
     world.wait(5);
     world.end(|observed| observed.role == Role::Sandbox, 137);
     let status = world.rest();
@@ -114,8 +108,7 @@ fn a_lost_sandbox_is_made_anew_with_its_containers() {
 
 #[test]
 fn what_the_engine_lost_has_failed_and_is_not_run_twice() {
-    let mut world = World::new(containers(&["a"], "Never"));
-    world.rest();
+    let mut world = World::at_rest(containers(&["a"], "Never"));
     world.observed.clear();
     world.memory = Memory::new(at(9));
     let status = world.rest();
@@ -133,7 +126,7 @@ fn an_unhealthy_container_is_restarted_and_an_unready_one_is_not_ready() {
     let mut world = World::new(spec);
     let status = world.rest();
     assert_eq!((status.phase.as_deref(), condition(&status, "Ready")), (Some("Running"), "False"));
-    let id = world.observed.iter().find(|observed| observed.role != Role::Sandbox).unwrap().id.clone();
+    let id = world.id_of("a");
     world.memory.health.insert(id.clone(), Health { started: true, ready: true, failed: None });
     assert_eq!(condition(&world.rest(), "Ready"), "True");
     let failed = Some("Container a failed liveness probe, will be restarted".to_owned());
@@ -148,9 +141,8 @@ fn an_unhealthy_container_has_the_time_to_end_that_its_probe_gives() {
     let mut spec = containers(&["a"], "Always");
     spec["containers"][0]["startupProbe"] = probe(2);
     spec["containers"][0]["livenessProbe"] = probe(3);
-    let mut world = World::new(spec);
-    world.rest();
-    let id = world.observed.iter().find(|observed| observed.role != Role::Sandbox).unwrap().id.clone();
+    let mut world = World::at_rest(spec);
+    let id = world.id_of("a");
     for (started, seconds) in [(false, 2), (true, 3)] {
         let health = Health { started, ready: false, failed: Some("unwell".into()) };
         world.memory.health.insert(id.clone(), health);
@@ -162,8 +154,7 @@ fn an_unhealthy_container_has_the_time_to_end_that_its_probe_gives() {
 
 #[test]
 fn a_changed_image_restarts_its_container_only() {
-    let mut world = World::new(containers(&["a", "b"], "Always"));
-    world.rest();
+    let mut world = World::at_rest(containers(&["a", "b"], "Always"));
     world.wait(1);
     world.pod.spec.as_mut().unwrap().containers[0].image = Some("app:2".into());
     let image = |tag: &str| Image {
@@ -181,8 +172,7 @@ fn a_changed_image_restarts_its_container_only() {
 #[test]
 fn a_restarted_daemon_keeps_the_reported_start_time() {
     for (inspected, expected) in [(1, 0), (600, 600)] {
-        let mut world = World::new(containers(&["a"], "Always"));
-        world.rest();
+        let mut world = World::at_rest(containers(&["a"], "Always"));
         world.wait(700);
         world.memory = Memory::new(world.now);
         world.observed.last_mut().unwrap().state = RunState::Running { started_at: at(inspected) };
@@ -193,11 +183,10 @@ fn a_restarted_daemon_keeps_the_reported_start_time() {
 
 #[test]
 fn a_node_can_keep_the_restart_delay_from_growing() {
-    use gaggle_sched::state::{Expect, Key, Resource, Write};
     let mut world = World::new(containers(&["a"], "Always"));
-    let key = Key::new(Resource::fixed("nodes"), "", "ada");
+    let key = Key::new(gaggle_sched::state::Resource::fixed("nodes"), "", "ada");
     let value = json!({"metadata": {"annotations": {"gaggle.dev/fixed-restart-delay": "true"}}});
-    world.store.apply(&Write::Put { key, value, expect: Expect::Any, intent: None }.into()).unwrap();
+    world.put(key, value);
     world.rest();
     for crashes in 1..=6 {
         world.exit("a", 1);

@@ -129,14 +129,8 @@ fn a_missing_config_map_is_named_until_it_is_there() {
     assert_eq!(waiting(&status, "a"), "CreateContainerConfigError");
     let state = container(&status, "a").state.clone().unwrap();
     assert_eq!(state.waiting.unwrap().message.as_deref(), Some("configmap \"settings\" not found"));
-    let key = gaggle_sched::state::Key::of::<k8s_openapi::api::core::v1::ConfigMap>("default", "settings");
+    let key = Key::of::<k8s_openapi::api::core::v1::ConfigMap>("default", "settings");
     let value = json!({"metadata": {"name": "settings", "uid": "s"}, "data": {"A": "1"}});
-    let write = gaggle_sched::state::Write::Put {
-        key,
-        value,
-        expect: gaggle_sched::state::Expect::Any,
-        intent: None,
-    };
-    world.store.apply(&write.into()).unwrap();
+    world.put(key, value);
     assert_eq!(world.rest().phase.as_deref(), Some("Running"));
 }

@@ -50,8 +50,7 @@ fn a_pod_is_not_ready_before_its_sidecars_are() {
     let mut world = World::new(spec);
     let status = world.rest();
     assert_eq!((status.phase.as_deref(), condition(&status, "Ready")), (Some("Running"), "False"));
-    let role = Role::Container("proxy".into());
-    let id = world.observed.iter().find(|observed| observed.role == role).unwrap().id.clone();
+    let id = world.id_of("proxy");
     world.memory.health.insert(id, Health { started: true, ready: true, failed: None });
     assert_eq!(condition(&world.rest(), "Ready"), "True");
 }
@@ -92,8 +91,7 @@ fn an_image_is_told_as_what_it_can_be_pulled_as() {
 
 #[test]
 fn notes_tell_of_back_offs_once() {
-    let mut world = World::new(containers(&["a"], "Always"));
-    world.rest();
+    let mut world = World::at_rest(containers(&["a"], "Always"));
     world.exit("a", 1);
     let before = world.rest();
     world.exit("a", 1);
