@@ -344,10 +344,9 @@ impl Agent {
 
     /// A container's log. Errors use Kubernetes' wording.
     pub async fn logs(&self, pod: &PodRef, options: &LogOptions) -> Result<ByteStream, StreamError> {
-        let (answer, answered) = oneshot::channel();
-        let question = Question::Log { pod: pod.clone(), options: options.clone(), answer };
-        let target = self.ask(question, answered).await?;
-        logs::open(&self.engine_now()?, &target, options, Timestamp::now())
+        let question = |answer| Question::Log { pod: pod.clone(), options: options.clone(), answer };
+        let id = self.ask(question).await?;
+        logs::open(&self.engine_now()?, &id, options, Timestamp::now())
     }
 
     /// An interactive session with a process in a container. Errors use Kubernetes' wording.
@@ -355,14 +354,12 @@ impl Agent {
         let (pod, container) = (pod.clone(), options.container.clone());
         let begun = match &options.command {
             Some(command) => {
-                let (answer, answered) = oneshot::channel();
-                let running = self.ask(Question::Running { pod, container, answer }, answered).await?;
+                let running = self.ask(|answer| Question::Running { pod, container, answer }).await?;
                 self.engine_now()?.interactive(&running.id, command, options.stdio).await
             }
             None => {
-                let (answer, answered) = oneshot::channel();
-                let question = Question::Attach { pod, container, stdio: options.stdio, answer };
-                let (id, how) = self.ask(question, answered).await?;
+                let question = |answer| Question::Attach { pod, container, stdio: options.stdio, answer };
+                let (id, how) = self.ask(question).await?;
                 self.engine_now()?.attach(&id, how).await
             }
         };
@@ -371,9 +368,8 @@ impl Agent {
 
     /// A connection to a port of a pod on this node.
     pub async fn port(&self, pod: &PodRef, port: u16, reach: Reach) -> Result<TcpStream, StreamError> {
-        let (answer, answered) = oneshot::channel();
         let Address { host, sandbox } =
-            self.ask(Question::Address { pod: pod.clone(), reach, answer }, answered).await?;
+            self.ask(|answer| Question::Address { pod: pod.clone(), reach, answer }).await?;
         let connected = async {
             match (TcpStream::connect((host.as_str(), port)).await, sandbox) {
                 // Many servers listen only on the pod's loopback, which `kubectl port-forward` is expected to reach.
@@ -426,11 +422,11 @@ impl Agent {
 
     async fn ask<T>(
         &self,
-        question: Question,
-        answered: oneshot::Receiver<Result<T, StreamError>>,
+        question: impl FnOnce(oneshot::Sender<Result<T, StreamError>>) -> Question,
     ) -> Result<T, StreamError> {
         let stopped = || StreamError::Unavailable("the daemon on this node is stopping".to_owned());
-        self.questions.send(question).await.map_err(|_| stopped())?;
+        let (answer, answered) = oneshot::channel();
+        self.questions.send(question(answer)).await.map_err(|_| stopped())?;
         answered.await.map_err(|_| stopped())?
     }
 

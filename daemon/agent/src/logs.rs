@@ -11,20 +11,14 @@ use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The container whose log is requested.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LogTarget {
-    pub id: String,
-}
-
-/// Finds the container. Errors use Kubernetes' wording.
+/// The id of the container whose log is requested. Errors use Kubernetes' wording.
 pub(crate) fn target(
     wanted: Option<&Pod>,
     pod: &PodId,
     containers: &BTreeMap<String, Observed>,
     status: Option<&PodStatus>,
     options: &LogOptions,
-) -> Result<LogTarget, StreamError> {
+) -> Result<String, StreamError> {
     let spec = wanted.and_then(|pod| pod.spec.as_ref());
     let name = match options.container.as_str() {
         "" => spec
@@ -46,7 +40,7 @@ pub(crate) fn target(
         // During a restart's back-off, the newest container is the one that exited.
         let waits = waiting(status, &name).is_some();
         let previous = if waits { newest } else { found.pop() };
-        return previous.map(|observed| LogTarget { id: observed.id.clone() }).ok_or_else(|| {
+        return previous.map(|observed| observed.id.clone()).ok_or_else(|| {
             let pod = &pod.name;
             StreamError::BadRequest(format!(
                 "previous terminated container \"{name}\" in pod \"{pod}\" not found"
@@ -54,7 +48,7 @@ pub(crate) fn target(
         });
     }
     match newest {
-        Some(observed) => Ok(LogTarget { id: observed.id.clone() }),
+        Some(observed) => Ok(observed.id.clone()),
         None if has_ended(status, &name) || has_ended(wanted.and_then(|pod| pod.status.as_ref()), &name) => {
             let pod = &pod.name;
             Err(StreamError::BadRequest(format!(
@@ -68,12 +62,9 @@ pub(crate) fn target(
                 "ErrImagePull" | "ImagePullBackOff" => "trying and failing to pull image",
                 reason => reason,
             };
-            Err(StreamError::BadRequest(match reason {
-                "ErrImagePull" | "ImagePullBackOff" => {
-                    format!("container \"{name}\" in pod \"{pod}\" is waiting to start: {hint}")
-                }
-                _ => format!("container \"{name}\" in pod \"{pod}\" is waiting to start: {reason}"),
-            }))
+            Err(StreamError::BadRequest(format!(
+                "container \"{name}\" in pod \"{pod}\" is waiting to start: {hint}"
+            )))
         }
     }
 }
@@ -90,7 +81,7 @@ fn waiting<'s>(status: Option<&'s PodStatus>, name: &str) -> Option<&'s str> {
 /// Opens the log.
 pub(crate) fn open(
     engine: &Arc<dyn Engine>,
-    target: &LogTarget,
+    id: &str,
     options: &LogOptions,
     now: Timestamp,
 ) -> Result<ByteStream, StreamError> {
@@ -108,7 +99,7 @@ pub(crate) fn open(
         tail_lines: options.tail_lines,
         since_s,
     };
-    let logs = engine.logs(&target.id, &query).map(|part| part.map_err(std::io::Error::other));
+    let logs = engine.logs(id, &query).map(|part| part.map_err(std::io::Error::other));
     let Some(limit) = options.limit_bytes else { return Ok(logs.boxed()) };
     let limited = logs.scan(limit, |left, part| {
         let part = part.map(|mut bytes| {

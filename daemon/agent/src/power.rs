@@ -5,7 +5,6 @@ use crate::engine::PodCgroup;
 use crate::shell::Question;
 use std::io;
 use std::time::Duration;
-use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 const POLL_EVERY: Duration = Duration::from_millis(50);
@@ -22,8 +21,7 @@ impl Agent {
     pub async fn halt(&self) {
         let mut last_reachable = Instant::now();
         loop {
-            let (answer, answered) = oneshot::channel();
-            if self.ask(Question::Halt { answer }, answered).await.unwrap_or(true) {
+            if self.ask(|answer| Question::Halt { answer }).await.unwrap_or(true) {
                 return;
             }
             if self.engine.borrow().is_some() {
@@ -48,10 +46,10 @@ impl Agent {
         cgroup.freeze()?;
         for container in unfrozen_after(&cgroup, FREEZES_WITHIN).await {
             tracing::warn!(container, "killing a container that cannot be frozen");
-            let (answer, answered) = oneshot::channel();
-            let question = Question::Interrupt { container: container.clone(), why: NOT_FROZEN, answer };
+            let question =
+                |answer| Question::Interrupt { container: container.clone(), why: NOT_FROZEN, answer };
             // An agent that has stopped reports nothing.
-            _ = self.ask(question, answered).await;
+            _ = self.ask(question).await;
             cgroup.kill(&container);
         }
         match unfrozen_after(&cgroup, DIES_WITHIN).await.first() {

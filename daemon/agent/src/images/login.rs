@@ -4,7 +4,7 @@ use crate::Agent;
 use crate::engine::Credentials;
 use crate::shell::Question;
 use crate::spec::PullSpec;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 impl Agent {
     /// Gets an image for a namespace alone, as for a pod with these credentials and this `imagePullPolicy`.
@@ -31,9 +31,7 @@ impl Agent {
     }
 
     async fn get_image(&self, name: &str, credentials: Vec<Credentials>, policy: &str) -> Result<(), String> {
-        let (answer, answered) = oneshot::channel();
-        let pulls =
-            self.ask(Question::Pulls { answer }, answered).await.map_err(|error| error.to_string())?;
+        let pulls = self.ask(|answer| Question::Pulls { answer }).await.map_err(|error| error.to_string())?;
         let request = PullSpec { image: name.to_owned(), credentials };
         // No pod waits for the progress.
         let (reports, _) = mpsc::channel(1);

@@ -2,7 +2,6 @@
 
 use crate::engine::Attachment;
 use crate::interactive::{Address, Running};
-use crate::logs::LogTarget;
 use gaggle_base::pods::{LogOptions, PodRef, Reach, Stdio, StreamError};
 use tokio::sync::oneshot;
 
@@ -14,8 +13,8 @@ pub(super) type Answer<T> = oneshot::Sender<Result<T, StreamError>>;
 
 /// A request about a pod on this node.
 pub(crate) enum Question {
-    /// Resolves the container of a log request.
-    Log { pod: PodRef, options: LogOptions, answer: Answer<LogTarget> },
+    /// Resolves a log request to the id of its container.
+    Log { pod: PodRef, options: LogOptions, answer: Answer<String> },
     /// Resolves a running container for exec.
     Running { pod: PodRef, container: String, answer: Answer<Running> },
     /// The same for attach, with the attachment's settings.
