@@ -62,7 +62,7 @@ pub fn fencing_token_of(pod: &Pod) -> FencingToken {
 }
 
 /// Identifies a pod. The uid tells it from an earlier pod of the same name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[expect(missing_docs, reason = "named as in Kubernetes' ObjectMeta")]
 pub struct PodId {
     pub namespace: String,

@@ -25,6 +25,7 @@ pub(crate) struct Wanted {
     pub pod: Arc<Pod>,
 }
 
+#[derive(Default)]
 pub(crate) struct Entry {
     pub id: PodId,
     /// `None` if the pod is known only from its containers.
@@ -64,30 +65,7 @@ pub(crate) struct Entry {
 
 impl Entry {
     pub(crate) fn new(id: PodId, now: Timestamp) -> Self {
-        Self {
-            id,
-            wanted: None,
-            fencing_token: FencingToken::default(),
-            containers: BTreeMap::new(),
-            joined: BTreeMap::new(),
-            memory: Memory::new(now),
-            busy: false,
-            concluding: BTreeSet::new(),
-            wake_at: None,
-            forgotten: false,
-            flying: false,
-            refusals: 0,
-            retry_at: None,
-            of_group: None,
-            offered: None,
-            stop_after: None,
-            renew_at: None,
-            outdated: false,
-            upkeep: Arc::default(),
-            volumes: VolumeState::default(),
-            workflow: TaskState::default(),
-            control: Control::default(),
-        }
+        Self { id, memory: Memory::new(now), ..Self::default() }
     }
 
     /// The pod as stored in the local replica.

@@ -16,16 +16,17 @@ use std::path::Path;
 /// The violations of one checker that are kept. The first ones say most.
 const MAX_VIOLATIONS: usize = 20;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Verdict {
+    #[default]
     Passed,
     Failed,
     Interrupted,
 }
 
 /// The result of a chaos run: its settings, its faults and the verdict.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub struct Report {
     pub(crate) verdict: Verdict,
     /// Why the run ended early.
@@ -112,21 +113,10 @@ impl Report {
 
     pub(super) fn empty(seed: u64) -> Self {
         Self {
-            verdict: Verdict::Passed,
-            error: None,
             version: env!("CARGO_PKG_VERSION"),
             seed,
-            nodes: 0,
-            guests: 0,
-            check: None,
-            client: None,
             started: format!("{:.0}", Timestamp::now()),
-            duration_s: 0.0,
-            schedule: Vec::new(),
-            faults: Vec::new(),
-            downtime: None,
-            checks: Vec::new(),
-            timeline: Timeline::default(),
+            ..Self::default()
         }
     }
 
