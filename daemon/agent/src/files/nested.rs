@@ -14,17 +14,13 @@ pub(super) fn is_mount_point(path: &Path) -> bool {
     path.symlink_metadata().is_ok_and(|found| found.permissions().mode() & 0o7777 == MOUNT_POINT_MODE)
 }
 
-fn target(mount: &Mount) -> &Path {
-    let (Mount::Bind { target, .. } | Mount::Memory { target, .. }) = mount;
-    Path::new(target)
-}
-
 /// `volumes` are the directories of the volumes of files, in which only the agent writes. Targets must be without `..`.
 pub(crate) fn create(mounts: &[Mount], volumes: &[PathBuf]) -> io::Result<()> {
     let volumes = volumes.iter().map(fs::canonicalize).collect::<io::Result<Vec<_>>>()?;
     for inner in mounts {
-        let around =
-            mounts.iter().filter_map(|outer| Some((outer, target(inner).strip_prefix(target(outer)).ok()?)));
+        let around = mounts
+            .iter()
+            .filter_map(|outer| Some((outer, inner.target().strip_prefix(outer.target()).ok()?)));
         let nearest =
             around.filter(|(_, below)| *below != Path::new("")).min_by_key(|(_, below)| below.iter().count());
         let Some((Mount::Bind { source, .. }, below)) = nearest else { continue };

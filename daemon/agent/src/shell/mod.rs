@@ -215,14 +215,10 @@ impl Shell {
     fn next_wake(&self) -> Duration {
         let now = Timestamp::now();
         let longest = self.longest_wait(IDLE);
+        let until = |at: Timestamp| Duration::try_from(at.duration_since(now)).unwrap_or_default();
         let planned = |entry: &Entry| {
-            let wait = entry.wake_at.map(|at| Duration::try_from(at.duration_since(now)).unwrap_or_default());
-            wait.into_iter()
-                .chain(entry.retry_at.map(|at| at.saturating_duration_since(Instant::now())))
-                .chain(
-                    renewal(entry).map(|at| Duration::try_from(at.duration_since(now)).unwrap_or_default()),
-                )
-                .min()
+            let rest = entry.retry_at.map(|at| at.saturating_duration_since(Instant::now()));
+            [entry.wake_at.map(until), rest, renewal(entry).map(until)].into_iter().flatten().min()
         };
         self.entries.values().filter_map(planned).min().unwrap_or(longest).min(longest)
     }
