@@ -99,8 +99,7 @@ fn full_down_keeps_the_pieces_that_no_other_node_could_take() {
     on_bench(2, |bench| {
         let [leaves, stays] = [1, 2].map(|index| bench.desktop(index));
         stays.small_disk(80)?;
-        leaves.start_daemon(&Up::default())?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &Up::default())?;
         script(
             leaves,
             "put",

@@ -70,8 +70,7 @@ fn a_node_whose_docker_disk_is_full_gives_its_work_to_others() {
 fn full_memory_pressure_evicts_by_class_and_passes() {
     on_bench(1, |bench| {
         let node = bench.desktop(1);
-        node.start_daemon(&Up::default().arg("--memory=800Mi"))?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &Up::default().arg("--memory=800Mi"))?;
         let guaranteed =
             sized_pod("guaranteed", &hold(500), json!({"limits": {"cpu": "500m", "memory": "550Mi"}}))?;
         node.run_pod(&guaranteed.to_string(), "Running")?;

@@ -100,8 +100,7 @@ fn full_confined_nodes_receive_only_missing_layers_of_shared_images() -> Result<
     on_bench(3, |bench| {
         let host = bench.desktop(1);
         switch_engine(bench.desktop(2), &new_docker)?;
-        host.start_daemon(&Up::default())?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &Up::default())?;
         add_layer(host, "busybox", IMAGE, "first", BASE_KILOBYTES)?;
         let private = host.dir().join("private.tar");
         host.docker(&format!("tag {IMAGE} private:1"))?.ok()?;

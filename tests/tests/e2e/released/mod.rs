@@ -79,8 +79,7 @@ fn write_fixtures() {
     require_released_binary();
     on_bench(2, |bench| {
         let (one, two) = (bench.desktop(1), bench.desktop(2));
-        one.start_daemon(&Up::default())?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &Up::default())?;
         two.start_daemon(&Up::default())?;
         bench.assembled(&[1, 2])?;
         one.write("kept")?;

@@ -193,8 +193,7 @@ fn as_older(up: Up) -> Up {
 fn a_node_before_0_4_is_refused_by_name_until_it_is_upgraded() {
     on_bench(3, |bench| {
         let [one, two, old] = [1, 2, 3].map(|index| bench.desktop(index));
-        old.start_daemon(&as_older(Up::default()))?;
-        bench.assembled(&[3])?;
+        bench.up_with(&[3], &as_older(Up::default()))?;
         one.start_daemon(&Up::default())?;
         says(bench, one, &format!("refuses {}, whose release is older than 0.4.0", old.address()))?;
         // Longer than a new node looks for a cluster.

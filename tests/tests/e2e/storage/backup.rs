@@ -2,7 +2,7 @@
 
 use super::{at_home, contains};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Image, Outcome, Up, on_bench, poll};
+use gaggle_lab::bench::{Bench, Desktop, Image, Outcome, Up, on_cluster, poll, poll_for_text};
 use gaggle_lab::testing::kube::SOON;
 
 const OBJECTS: &str = r#"
@@ -57,8 +57,7 @@ pub(crate) fn a_volume_outlives_all_disks(bench: &Bench, volume: &str) -> Result
     contains(offline(damage)?.refused()?, "is damaged")?;
 
     node.load(&bench.image(&Image::busybox())?)?;
-    node.start_daemon(&Up::default())?;
-    bench.assembled(&[1])?;
+    bench.up_with(&[1], &Up::default())?;
     run("gaggle restore usb")?.ok()?;
     // A second restore adds only what has become unreadable.
     let files = run(&list)?.json()?;
@@ -67,9 +66,7 @@ pub(crate) fn a_volume_outlives_all_disks(bench: &Bench, volume: &str) -> Result
     let remove = format!("rm $GAGGLE_DATA_DIR/storage/pieces/{}", largest.context("no pieces")?[1]);
     // A small piece gets its file a moment after it was stored.
     poll(SOON, "the piece's file", || run(&remove)?.ok().map(Some))?;
-    poll(SOON, "a file to be unreadable", || {
-        contains(node.gaggle(&format!("volume check {volume}"))?.stdout, "\nunreadable").map(Some)
-    })?;
+    poll_for_text(SOON, &["\nunreadable"], || Ok(node.gaggle(&format!("volume check {volume}"))?.stdout))?;
     contains(run("gaggle restore usb")?.ok()?, "objects: 0 created")?;
     run(&format!(
         "{list} | diff - listed; gaggle volume get {volume}: after; diff -r --no-dereference before after"
@@ -92,10 +89,8 @@ pub(crate) fn a_volume_outlives_all_disks(bench: &Bench, volume: &str) -> Result
 
 #[test]
 fn damaged_backups_are_noticed_restored_repaired_and_pruned() {
-    on_bench(1, |bench| {
+    on_cluster(1, |bench| {
         let node = bench.desktop(1);
-        node.start_daemon(&Up::default())?;
-        bench.assembled(&[1])?;
         node.make_kubeconfig()?;
         crate::commands::script(node, "backup", include_str!("backup.sh")).map(drop)
     });

@@ -187,8 +187,7 @@ fn a_leaving_node_hands_over_its_last_copies_and_a_full_disk_is_reported() {
     on_bench(2, |bench| {
         let (leaves, stays) = (bench.desktop(1), bench.desktop(2));
         stays.small_disk(80)?;
-        leaves.start_daemon(&Up::default())?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &Up::default())?;
         leaves.gaggle("volume create data")?.ok()?;
         let sum = put(leaves, "only")?;
         contains(leaves.gaggle("status")?.ok()?, "lacks a second copy")?;

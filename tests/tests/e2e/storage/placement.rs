@@ -2,7 +2,7 @@
 
 use super::{at_home, contains, eventually_says, has_direct_reads};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Up, eventually, on_bench, on_cluster, poll};
+use gaggle_lab::bench::{Bench, Desktop, Up, eventually, on_bench, on_cluster, poll, poll_for_text};
 use gaggle_lab::testing::kube::SOON;
 use gaggle_lab::testing::shared_volume::volume_pod;
 use std::collections::BTreeSet;
@@ -195,17 +195,9 @@ fn data_stays_readable_while_nodes_are_switched_off() {
                 .json()?;
         other.stop_daemon()?;
         at_home(leader, &format!("rm $GAGGLE_DATA_DIR/storage/pieces/{}", hash[0]["parts"][0][1]))?.ok()?;
-        poll(SOON, "the file to be named", || {
+        poll_for_text(SOON, &[&format!("unreadable {} data:lone", other.name())], || {
             let check = leader.gaggle("volume check data:lone")?.stdout;
-            ensure!(
-                check
-                    .split_whitespace()
-                    .collect::<Vec<_>>()
-                    .join(" ")
-                    .contains(&format!("unreadable {} data:lone", other.name())),
-                "{check}"
-            );
-            Ok(Some(()))
+            Ok(check.split_whitespace().collect::<Vec<_>>().join(" "))
         })?;
         contains(at_home(leader, put)?.ok()?, "1 copied")?;
         at_home(leader, "gaggle volume get data:lone - | cmp - lone")?.ok()?;
@@ -242,8 +234,7 @@ fn data_stays_readable_while_nodes_are_switched_off() {
 fn full_a_slow_handover_takes_the_newest_files_and_map_sends_the_rest_again() {
     on_bench(2, |bench| {
         let [stops, stays] = [1, 2].map(|index| bench.desktop(index));
-        stops.start_daemon(&Up::default())?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &Up::default())?;
         let map = "gaggle map --image busybox -o out in/1? -- md5sum {input}";
         let files =
             "mkdir in; for i in $(seq 10 99); do yes $i | head -c 1MB > in/$i; touch -d @$i in/$i; done";

@@ -134,8 +134,7 @@ ok gaggle status; says 'of 500,000)' 'the 8 GiB of memory that node'
 fn full_the_limit_of_files_is_announced_and_spares_smaller_namespaces() {
     on_bench(1, |bench| {
         let node = bench.desktop(1);
-        node.start_daemon(&Up::default().arg("--memory=4Gi"))?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &Up::default().arg("--memory=4Gi"))?;
         script(node, "files", FILES)?;
         node.stop_daemon()?;
         node.start_daemon(&Up::default().arg("--memory=8Gi"))?;

@@ -51,8 +51,7 @@ impl Lab<'_> {
     fn runs(&self, app: &str) -> Result<String> {
         poll(SLOW, &format!("{app} to run"), || {
             let pods = self.other.list("pods", &format!("-l app={app}"))?;
-            let ready =
-                pods.iter().find(|pod| is_ready(pod) && pod["metadata"]["deletionTimestamp"].is_null());
+            let ready = pods.iter().find(|pod| is_ready(pod));
             Ok(ready.and_then(|pod| pod["metadata"]["name"].as_str()).map(str::to_owned))
         })
     }

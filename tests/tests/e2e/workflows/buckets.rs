@@ -85,8 +85,7 @@ fn artifacts_pass_through_buckets() {
     on_bench(1, |bench| {
         let (dir, node) = (files(bench)?, bench.desktop(1));
         let cloud = Cloud::start(bench, &dir, &["lab", "public"])?;
-        node.start_daemon(&cloud.trusting("gcs.crt"))?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &cloud.trusting("gcs.crt"))?;
         bench.each(Desktop::make_kubeconfig)?;
         play_all(node, &dir, STEPS).with_context(|| cloud.gcs_log())
     });

@@ -1,7 +1,7 @@
 //! Seeded random DAGs on nodes that lose power, compared with a sequential evaluation.
 
 use super::PATIENCE;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use gaggle_lab::bench::{Desktop, on_cluster};
 use gaggle_lab::seed::Seed;
 use serde_json::{Value, json};
@@ -46,9 +46,9 @@ fn random_dag(seed: u64) -> (Value, BTreeMap<String, String>) {
 
 /// The finished tasks of all workflows, by name.
 fn finished(client: &Desktop) -> Result<BTreeMap<String, Value>> {
-    let list = client.kubectl("get workflows -o json")?.json()?;
-    let workflows = list["items"].as_array().context("no items")?.iter();
+    let workflows = client.list("workflows", "")?;
     let nodes = workflows
+        .iter()
         .filter_map(|workflow| workflow["status"]["nodes"].as_object())
         .flat_map(|nodes| nodes.values());
     let tasks = nodes.filter(|node| node["type"] == "Pod" && node["finishedAt"].is_string());

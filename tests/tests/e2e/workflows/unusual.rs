@@ -15,8 +15,7 @@ const WORKFLOWS: &[Line] = &[
 fn unused_calls_the_loopback_and_logs_of_disrupted_pods_work() {
     on_bench(1, |bench| {
         let node = bench.desktop(1);
-        node.start_daemon(&Up::default().arg("--workflow-loopback"))?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &Up::default().arg("--workflow-loopback"))?;
         node.make_kubeconfig()?;
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("workflows");
         let _server =

@@ -123,8 +123,7 @@ fn full_a_guest_protects_its_machine_with_the_containerd_image_store() -> Result
 fn full_a_confined_host_leads_and_runs_map() {
     on_bench(1, |bench| {
         let host = bench.desktop(1);
-        host.start_daemon(&Up::default().arg("--confine"))?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &Up::default().arg("--confine"))?;
         host.make_kubeconfig()?;
         let lines = [
             line("docker save busybox:1.36 | gaggle image load - --data-dir data", &[]),

@@ -71,8 +71,7 @@ fn invitations_admit_whom_they_say_and_attendees_are_kept_apart() {
     on_bench(3, |bench| {
         let [host, guest, third] = [1, 2, 3].map(|index| bench.desktop(index));
         host.docker("tag busybox gaggle.internal/all/room:1")?.ok()?;
-        host.start_daemon(&Up::default().arg("--cap-processes=false"))?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &Up::default().arg("--cap-processes=false"))?;
         let peer = format!("--peer={}", host.address());
         let refuses = |line: &str, words: &str| {
             let said = third.gaggle(&format!("up {peer} --invitation {line}"))?.refused()?;

@@ -190,8 +190,7 @@ fn isolated_hosts_join_a_leader_that_they_cannot_reach_and_get_votes_once_they_c
     on_bench(3, |bench| {
         let [hub, first, last] = [1, 2, 3].map(|index| bench.desktop(index));
         bench.isolate(&[2, 3])?;
-        first.start_daemon(&through(hub))?;
-        bench.assembled(&[2])?;
+        bench.up_with(&[2], &through(hub))?;
         hub.start_daemon(&Up::default())?;
         bench.assembled(&[1, 2])?;
         last.start_daemon(&through(hub))?;
@@ -220,8 +219,7 @@ fn isolated_hosts_join_a_leader_that_they_cannot_reach_and_get_votes_once_they_c
 #[test]
 fn full_a_guest_works_without_reaching_the_leader_and_after_its_loss() {
     on_bench(4, |bench| {
-        bench.each_of(&[1, 2, 3], |host| host.start_daemon(&Up::default()))?;
-        let (leader, others) = bench.leader_and_others(&bench.assembled(&[1, 2, 3])?)?;
+        let (leader, others) = bench.leader_and_others(&bench.up_with(&[1, 2, 3], &Up::default())?)?;
         let (guest, dir) = (bench.desktop(4), inputs(bench)?);
         bench.isolate(&[leader.index(), 4])?;
         guest.start_daemon(&through(others[0]).arg("--guest"))?;

@@ -2,7 +2,7 @@
 
 use super::cases::run;
 use anyhow::Result;
-use gaggle_lab::bench::{Bench, Desktop, on_bench};
+use gaggle_lab::bench::{Bench, on_cluster};
 
 /// Small and large inputs, and results that are packed and stored, with names that a shell could misread.
 const SAME_RESULTS: &str = r#"
@@ -142,32 +142,25 @@ for try in 1 2 3 4; do soon lists 'pod plain' Error && break; done; gaggle logs 
 sleep 15; [ ! -e code ]
 "#;
 
-fn switch_on(node: &Desktop) -> Result<()> {
-    node.on()?;
-    node.restart_daemon()
-}
-
 #[test]
 fn full_a_task_waits_in_a_read_through_a_long_outage() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         run(bench.desktop(1), &[("beside", BESIDE_INPUTS), ("beside", "kubectl uncordon d1")])?;
         bench.desktop(3).power_cut()?;
         run(bench.desktop(1), &[("beside", LONE_COPY), ("beside", WAITING_READ), ("beside", LONG_OUTAGE)])?;
-        switch_on(bench.desktop(3))?;
+        bench.desktop(3).boot()?;
         run(bench.desktop(1), &[("beside", FINISHED_READ)])
     });
 }
 
 #[test]
 fn a_batch_runs_beside_its_inputs_and_goes_on_where_its_lost_node_left_off() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         run(bench.desktop(1), &[("beside", BESIDE_INPUTS), ("held", HELD)])?;
         bench.desktop(3).power_cut()?;
         run(bench.desktop(1), &[("held", CONTINUED), ("beside", LONE_COPY)])?;
         run(bench.desktop(1), &[("beside", UNREACHABLE_INPUT), ("beside", WAITING_READ)])?;
-        switch_on(bench.desktop(3))?;
+        bench.desktop(3).boot()?;
         run(bench.desktop(1), &[("beside", FINISHED_READ)])
     });
 }

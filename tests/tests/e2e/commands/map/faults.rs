@@ -3,7 +3,7 @@
 use super::cases::run;
 use crate::skim::root;
 use anyhow::Context;
-use gaggle_lab::bench::on_bench;
+use gaggle_lab::bench::on_cluster;
 use gaggle_lab::testing::kube::SOON;
 
 /// Starts the command of the example's README in the background.
@@ -46,8 +46,7 @@ soon grep -E 'slowest: n=1 \([1-9][0-9]s' log; soon grep -E 'slowest: n=1 \([3-9
 
 #[test]
 fn a_sweep_survives_a_lost_node_and_a_run_without_quorum_is_refused() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let client = bench.desktop(1);
         let victim = bench.desktop(3);
         run(client, &[("registry", SILENT_REGISTRY)])?;
@@ -56,11 +55,7 @@ fn a_sweep_survives_a_lost_node_and_a_run_without_quorum_is_refused() {
         )?;
         let example = format!("example='{}'{SWEEP}", root().join("examples/sweep").display());
         run(client, &[("sweep", &example)])?;
-        bench.wait_until(
-            SOON,
-            "a task to start on d3",
-            || Ok((!starts.stdout().is_empty()).then_some(())),
-        )?;
+        bench.eventually(SOON, "a task to start on d3", || Ok(!starts.stdout().is_empty()))?;
         victim.power_cut()?;
         run(client, &[("sweep", SWEPT)])?;
         bench.desktop(2).power_cut()?;
@@ -70,8 +65,7 @@ fn a_sweep_survives_a_lost_node_and_a_run_without_quorum_is_refused() {
 
 #[test]
 fn full_map_names_the_node_that_it_waits_for() {
-    on_bench(3, |bench| {
-        bench.up()?;
+    on_cluster(3, |bench| {
         let client = bench.desktop(1);
         run(client, &[("outage", LONG_TASK)])?;
         bench.partition(&[&[1, 2], &[3]])?;

@@ -1,7 +1,7 @@
 //! Companions, columns of files, directories and references. The scripts also run in place and on Kubernetes.
 
 use super::cases::run;
-use gaggle_lab::bench::on_bench;
+use gaggle_lab::bench::on_cluster;
 
 /// `$how` has further options.
 pub(super) const LOCAL: &str = r#"
@@ -61,8 +61,7 @@ const STOCK: &str = "gaggle volume create stock; store() { gaggle volume put fil
 
 #[test]
 fn tasks_get_several_files_directories_and_references() {
-    on_bench(1, |bench| {
-        bench.up()?;
+    on_cluster(1, |bench| {
         let in_place = format!("how=--in-place{}", LOCAL);
         let stock = format!("{STOCK}{}", IN_VOLUME);
         run(

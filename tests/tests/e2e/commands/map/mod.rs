@@ -18,7 +18,7 @@ mod storage;
 
 use super::{script, scripts};
 use anyhow::Result;
-use gaggle_lab::bench::{Bench, Image, on_bench};
+use gaggle_lab::bench::{Bench, Image, on_cluster};
 
 /// The command records the name that it sees, its other arguments and the content.
 const NAMES: &str = r#"
@@ -165,8 +165,7 @@ pub(crate) fn map_runs_only_what_failed_or_changed(bench: &Bench) -> Result<()> 
 
 #[test]
 fn full_map_detaches_stops_and_pulls() {
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         prepare(bench)?;
         let (node, registry) = (bench.desktop(1), bench.registry()?);
         let socket = node.engine_socket();

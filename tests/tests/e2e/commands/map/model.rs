@@ -3,7 +3,7 @@
 
 use super::cases::run;
 use anyhow::{Context, Result};
-use gaggle_lab::bench::{Bench, on_bench};
+use gaggle_lab::bench::{Bench, on_cluster};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
@@ -91,8 +91,5 @@ pub(crate) fn random_edits_end_as_a_run_from_nothing(bench: &Bench) -> Result<()
 
 #[test]
 fn full_map_is_right_after_each_single_edit() {
-    on_bench(2, |bench| {
-        bench.up()?;
-        (2..5).try_for_each(|seed| edit_at_random(bench, seed, 1, 1))
-    });
+    on_cluster(2, |bench| (2..5).try_for_each(|seed| edit_at_random(bench, seed, 1, 1)));
 }

@@ -1,7 +1,7 @@
 //! What `--output` holds after a run, and what a run refuses to replace.
 
 use super::cases::run;
-use gaggle_lab::bench::on_bench;
+use gaggle_lab::bench::on_cluster;
 
 pub(super) const CLASHES: &str = r#"
 mkdir 2011 2012 raw; seq 3 > 2011/a; seq 5 > 2012/a; echo 'the only copy' > raw/a
@@ -67,8 +67,5 @@ for run in "${runs[@]}"; do wait $run; done; [ "$(cat out?/* | xargs)" = '1 2 3 
 
 #[test]
 fn results_are_whole_whatever_happens_during_the_run() {
-    on_bench(1, |bench| {
-        bench.up()?;
-        run(bench.desktop(1), &[("meanwhile", MEANWHILE), ("new", NEW_VOLUME)])
-    });
+    on_cluster(1, |bench| run(bench.desktop(1), &[("meanwhile", MEANWHILE), ("new", NEW_VOLUME)]));
 }

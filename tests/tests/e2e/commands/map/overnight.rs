@@ -2,7 +2,7 @@
 
 use super::cases::run;
 use anyhow::Result;
-use gaggle_lab::bench::{Bench, on_bench};
+use gaggle_lab::bench::{Bench, on_cluster};
 use std::time::Duration;
 
 /// Runs a script in two directories, with `$batch` empty and set. It is in the keys, so the two share no result.
@@ -105,10 +105,7 @@ ok map -o late --param n=1 -- echo {n}; says "$name was deleted before" '1 done,
 
 #[test]
 fn full_a_freeze_uses_up_no_time_limit() {
-    on_bench(1, |bench| {
-        bench.up()?;
-        run(bench.desktop(1), &[("frozen", FROZEN)])
-    });
+    on_cluster(1, |bench| run(bench.desktop(1), &[("frozen", FROZEN)]));
 }
 
 /// A task holds so many MiB for two seconds.
@@ -157,8 +154,7 @@ seq 101 300 | grep -vx '177\|255' | awk '{print $1 * $1}' | cmp - out/reduced
 "#;
 
 fn night(options: &str) {
-    on_bench(4, |bench| {
-        bench.up()?;
+    on_cluster(4, |bench| {
         for node in bench.desktops() {
             let tag = if node.index() == 3 { "" } else { "; echo mounted > /run/site/tag" };
             run(node, &[("site", &format!("mkdir /run/site{tag}"))])?;
@@ -190,8 +186,7 @@ const MANY_WITHIN: Duration = Duration::from_mins(50);
 
 #[test]
 fn full_reduce_takes_100_000_results() {
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         let node = bench.desktop(1);
         run(node, &[("many", MANY)])?;
         node.start("until [ -s ~/many/code ]; do sleep 2; done")?.wait(MANY_WITHIN)?;

@@ -3,7 +3,7 @@
 use super::cases::run;
 use crate::skim::{finish, real_data, root};
 use anyhow::Result;
-use gaggle_lab::bench::{Running, on_bench};
+use gaggle_lab::bench::{Running, on_cluster};
 use std::process::Command;
 use std::time::Duration;
 
@@ -45,8 +45,7 @@ fn full_a_root_macro_equals_a_direct_run_also_over_xrootd() -> Result<()> {
     let mut setup = Command::new(root().join("scripts/setup"));
     setup.arg("--root");
     let prefix = finish(setup, INSTALLED_WITHIN)?.trim().to_owned();
-    on_bench(2, |bench| {
-        bench.up()?;
+    on_cluster(2, |bench| {
         let server = format!("{}:1094", bench.layout().gateway());
         // It refuses to run as root, and leaves sockets in /tmp.
         let serve = format!(

@@ -1,7 +1,7 @@
 //! What a task gets from its image and from the user's terminal.
 
 use super::cases::run;
-use gaggle_lab::bench::{Image, LOGIN, on_bench};
+use gaggle_lab::bench::{Image, LOGIN, on_cluster};
 
 /// busybox has no zone files. Zurich had no summer time in 1975.
 pub(super) const ZONE: &str = r#"
@@ -72,8 +72,7 @@ docker commit -c 'ENV BUILD=own' $container $image; ok run; is own out/n-1; neve
 
 #[test]
 fn tasks_have_the_users_zone_a_locale_and_the_images_set_up() {
-    on_bench(1, |bench| {
-        bench.up()?;
+    on_cluster(1, |bench| {
         bench.desktop(1).load(&bench.image(&Image::busybox())?)?;
         run(bench.desktop(1), &[("zone", ZONE), ("locale", LOCALE), ("entrypoints", ENTRYPOINTS)])
     });
@@ -81,8 +80,7 @@ fn tasks_have_the_users_zone_a_locale_and_the_images_set_up() {
 
 #[test]
 fn a_run_follows_a_tag_that_its_registry_has_moved() {
-    on_bench(1, |bench| {
-        bench.up()?;
+    on_cluster(1, |bench| {
         let node = bench.desktop(1);
         node.load(&bench.image(&Image::busybox())?)?;
         let (user, password) = LOGIN;

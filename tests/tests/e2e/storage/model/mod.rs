@@ -127,8 +127,7 @@ fn run(bench: &Bench, seed: u64, rounds: usize, durability: &str) -> Result<()> 
         local: local.path(),
         data: (0..65_521).map(|_| random.below(256) as u8).collect::<Vec<_>>().repeat(PIECE / 60_000),
     };
-    bench.each(|node| node.start_daemon(&run.up))?;
-    bench.assembled(&[1, 2, 3])?;
+    bench.up_with(&[1, 2, 3], &run.up)?;
     bench.desktop(1).gaggle(&format!("volume create data --durability {durability}"))?.ok()?;
     let mut pods: Vec<Pod> = (0..3).map(Pod::new).collect();
     let mut mounts = run.mount(0)?;

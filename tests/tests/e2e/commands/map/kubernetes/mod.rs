@@ -52,8 +52,7 @@ fn on_clusters(desktops: usize, test: impl FnOnce(&Bench, Scripts<'_>) -> Result
     on_bench(desktops, |bench: &Bench| {
         let user = bench.desktop(2);
         let cluster = Kubernetes::new(bench, programs.trim().as_ref(), bench.desktop(1))?;
-        user.start_daemon(&Up::default())?;
-        bench.assembled(&[2])?;
+        bench.up_with(&[2], &Up::default())?;
         cluster.push_images(user)?;
         let nodes = bench.desktops().iter().filter(|node| node.index() != 2);
         let _running = nodes.map(|node| cluster.start(node)).collect::<Result<Vec<_>>>()?;
