@@ -46,6 +46,13 @@ pub(crate) fn finish(command: Command, deadline: Duration) -> Result<String> {
     Running::start(command)?.wait(deadline)?.context("it took too long")?.ok()
 }
 
+/// Has `scripts/setup` install what this option names, and returns the path that it prints.
+pub(crate) fn install(option: &str, deadline: Duration) -> Result<String> {
+    let mut setup = Command::new(root().join("scripts/setup"));
+    setup.arg(option);
+    Ok(finish(setup, deadline)?.trim().to_owned())
+}
+
 pub(crate) fn prepare() -> Result<()> {
     let mut command = Command::new(root().join("examples/skim/prepare"));
     command.arg(scratch());

@@ -34,5 +34,5 @@ pub(crate) fn load_through_a_service_scales_a_deployment_up_and_down(bench: &Ben
     shows("describe hpa server", &["New size: 1; reason: All metrics below target"])?;
     node.replicas("server", 1, SOON)?;
     node.apply(&lost.replace("lost", "twin").replace("none", "server"))?;
-    shows("describe hpa server", &["AmbiguousSelector"]).map(drop)
+    shows("describe hpa server", &["AmbiguousSelector"])
 }

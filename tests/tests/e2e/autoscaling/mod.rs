@@ -13,15 +13,15 @@ use gaggle_lab::testing::kube::{RECOVERS, deployment, pod};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Waits until a kubectl command prints all of these, and returns its output.
+/// Waits until a kubectl command prints all of these.
 #[track_caller]
-fn shows(node: &Desktop, command: &str, wanted: &[&str]) -> Result<String> {
+fn shows(node: &Desktop, command: &str, wanted: &[&str]) -> Result<()> {
     poll(RECOVERS, command, || {
         // Pods have a lower weight than kubectl, which must leave them some CPU.
         std::thread::sleep(Duration::from_millis(300));
         let shown = node.kubectl(command)?.ok()?;
         ensure!(wanted.iter().all(|text| shown.contains(text)), "{wanted:?} expected in {shown}");
-        Ok(Some(shown))
+        Ok(Some(()))
     })
 }
 

@@ -18,7 +18,6 @@ fn evicted(node: &Desktop, pod: &str, why: &str) -> Result<()> {
         &format!("get pod {pod} -o jsonpath='{{.status.phase}} {{.status.reason}} {{.status.message}}'"),
         &["Failed Evicted", why],
     )
-    .map(drop)
 }
 
 #[test]

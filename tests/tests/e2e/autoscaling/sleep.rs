@@ -114,7 +114,6 @@ fn full_a_node_that_does_not_wake_is_reported_and_another_is_tried() {
         room.deaf.insert(4);
         room.overfill()?;
         shows(bench.desktop(1), "describe node d4", &["WakeFailed", "Wake-on-LAN is enabled in its firmware"])
-            .map(drop)
     });
 }
 

@@ -83,7 +83,6 @@ fn a_resize_reaches_the_cgroup(bench: &Bench) -> Result<()> {
     shows(node, "get pod grows -o jsonpath='{.status.conditions}'", &["PodResizePending", "Deferred"])?;
     node.kubectl("delete pod restarts")?.ok()?;
     shows(node, "get pod grows -o jsonpath='{.status.containerStatuses[0].allocatedResources}'", &["600m"])
-        .map(drop)
 }
 
 fn priority_preempts(bench: &Bench) -> Result<()> {

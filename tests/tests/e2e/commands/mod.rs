@@ -45,16 +45,21 @@ fn script_within(node: &Desktop, name: &str, text: &str, seconds: u64) -> Result
     })
 }
 
-fn last_lines(text: &str, count: usize) -> String {
+pub(crate) fn last_lines(text: &str, count: usize) -> String {
     let lines: Vec<_> = text.lines().collect();
     lines[lines.len().saturating_sub(count)..].join("\n")
 }
 
 /// Runs all scripts, and then reports the ends of those that failed.
 fn scripts(node: &Desktop, named: &[(&str, &str)]) -> Result<()> {
+    scripts_after(node, "", named)
+}
+
+/// Like [`scripts`], with these first lines in each.
+fn scripts_after(node: &Desktop, first: &str, named: &[(&str, &str)]) -> Result<()> {
     let failures = named.iter().filter_map(|(name, text)| {
         let started = Instant::now();
-        let said = script(node, name, text).err().map(|error| format!("{error:#}"));
+        let said = script(node, name, &format!("{first}{text}")).err().map(|error| format!("{error:#}"));
         println!("{name}: {:.1?}", started.elapsed());
         Some(format!("== {name}\n{}", last_lines(&said?, 40)))
     });
@@ -63,7 +68,8 @@ fn scripts(node: &Desktop, named: &[(&str, &str)]) -> Result<()> {
     Ok(())
 }
 
-fn all(results: impl IntoIterator<Item = Result<()>>) -> Result<()> {
+/// Fails with every error, so that one run shows them all.
+pub(crate) fn all(results: impl IntoIterator<Item = Result<()>>) -> Result<()> {
     let failures: Vec<_> =
         results.into_iter().filter_map(|result| Some(format!("{:#}", result.err()?))).collect();
     ensure!(failures.is_empty(), "{}", failures.join("\n"));

@@ -1,6 +1,7 @@
 //! An engine that cannot run containers, has a low limit of open files, or has GPUs.
 
-use super::{all, status_says, succeeds};
+use super::{status_says, succeeds};
+use crate::commands::all;
 use anyhow::{Result, ensure};
 use gaggle_lab::bench::{Desktop, Up, on_bench, poll};
 use gaggle_lab::testing::kube::{SOON, pod};

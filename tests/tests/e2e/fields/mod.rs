@@ -3,6 +3,7 @@
 mod engine;
 mod security;
 
+use crate::commands::all;
 use anyhow::{Context, Result, ensure};
 use gaggle_lab::bench::{Bench, Desktop, poll, poll_for_text};
 use gaggle_lab::testing::kube::SOON;
@@ -14,14 +15,6 @@ RUN echo goose:x:1234:1234::/:/bin/sh >> /etc/passwd && echo pond:x:777:goose >>
 HEALTHCHECK --interval=1s CMD touch /checked";
 
 type Check = fn(&Desktop) -> Result<()>;
-
-/// Fails with every error, so that one run shows them all.
-fn all(results: impl IntoIterator<Item = Result<()>>) -> Result<()> {
-    let errors: Vec<_> =
-        results.into_iter().filter_map(|result| Some(format!("{:#}", result.err()?))).collect();
-    ensure!(errors.is_empty(), "{}", errors.join("\n\n"));
-    Ok(())
-}
 
 /// Waits until an object's status has these words.
 #[track_caller]

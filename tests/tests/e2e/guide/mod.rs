@@ -9,7 +9,6 @@ use gaggle_lab::bench::{Bench, Desktop, on_bench};
 use gaggle_lab::testing::kube::SOON;
 use page::{blocks, check_shown};
 use std::os::unix::fs::{PermissionsExt, symlink};
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(180);
@@ -88,13 +87,12 @@ pub(crate) fn wait_for_line(bench: &Bench, node: &Desktop, text: &str) -> Result
 #[test]
 fn a_lab_is_set_up_and_repaired_as_the_guides_say() {
     on_bench(3, |bench| {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         for node in bench.desktops() {
             node.exec(&format!("mkdir -p ~ && hostname pc{}", node.index()))?.ok()?;
         }
         let first = bench.desktop(1);
         let home = first.dir().join("home");
-        symlink(root.join("examples"), home.join("examples"))?;
+        symlink(crate::skim::root().join("examples"), home.join("examples"))?;
 
         // The logins' kubeconfigs must not reach the machine's own /var/lib.
         first

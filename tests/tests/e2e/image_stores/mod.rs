@@ -5,22 +5,19 @@ mod layers;
 mod login;
 
 use crate::images::publish;
-use crate::skim::{finish, root};
+use crate::skim::install;
 use anyhow::{Result, ensure};
 use gaggle_lab::bench::{Desktop, eventually, on_bench, poll, poll_for_text};
 use gaggle_lab::testing::kube::{SOON, pod_on};
 use gaggle_tests::layers::enter;
 use nix::sys::signal::Signal;
-use std::process::Command;
 use std::time::Duration;
 
 const INSTALLED_WITHIN: Duration = Duration::from_secs(400);
 
 /// Returns its directory.
 pub(crate) fn install_new_docker() -> Result<String> {
-    let mut setup = Command::new(root().join("scripts/setup"));
-    setup.arg("--new-docker");
-    Ok(finish(setup, INSTALLED_WITHIN)?.trim().to_owned())
+    install("--new-docker", INSTALLED_WITHIN)
 }
 
 pub(crate) fn switch_engine(node: &Desktop, new_docker: &str) -> Result<()> {

@@ -30,7 +30,7 @@ fn build_redis(shell: &Shell) -> Result<()> {
 
 /// The first command of the manual.
 fn manuals_command() -> Result<String> {
-    let page = fs::read_to_string(crate::skim::root().join("docs/chaos.md"))?;
+    let page = crate::guide::read_page("chaos.md")?;
     let block = page.split("```").nth(1).and_then(|block| block.strip_prefix("sh\n"));
     Ok(block.context("no command")?.to_owned())
 }

@@ -2,7 +2,7 @@
 
 use super::{at_home, contains};
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Image, Outcome, Up, on_cluster, poll, poll_for_text};
+use gaggle_lab::bench::{Bench, Image, Up, on_cluster, poll, poll_for_text};
 use gaggle_lab::testing::kube::SOON;
 
 const OBJECTS: &str = r#"
@@ -18,18 +18,14 @@ const FILES: &str = r#"
     dd if=a of=sparse bs=1M seek=20 2> /dev/null; chown -h 7:8 a c empty; chmod 2750 empty; chmod 4711 a"#;
 const DESCRIBE: &str = "cd odd; stat -c '%n %a %u:%g %h %s %Y' . *";
 
-fn run(node: &Desktop, bench: &Bench, script: &str) -> Result<Outcome> {
-    node.make_kubeconfig()?;
-    at_home(
-        node,
-        &format!("mkdir -p '{0}'; cd '{0}'\n{script}", bench.layout().dir.join("backups").display()),
-    )
-}
-
 /// Backs the cluster up, erases the disks of all nodes that are on, and restores it on the first.
 pub(crate) fn a_volume_outlives_all_disks(bench: &Bench, volume: &str) -> Result<()> {
     let node = bench.desktop(1);
-    let run = |script: &str| run(node, bench, script);
+    let dir = bench.layout().dir.join("backups");
+    let run = |script: &str| {
+        node.make_kubeconfig()?;
+        at_home(node, &format!("mkdir -p '{0}'; cd '{0}'\n{script}", dir.display()))
+    };
     run(OBJECTS)?.ok()?;
     run("gaggle backup usb")?.ok()?;
     node.start_on_volume("odd", volume, &format!("({FILES}); {DESCRIBE}"))?;
@@ -43,9 +39,7 @@ pub(crate) fn a_volume_outlives_all_disks(bench: &Bench, volume: &str) -> Result
 
     bench.each(|node| if node.is_on() { node.lose_disk() } else { Ok(()) })?;
     node.on()?;
-    let offline = |script: &str| {
-        at_home(node, &format!("cd '{}'; {script}", bench.layout().dir.join("backups").display()))
-    };
+    let offline = |script: &str| at_home(node, &format!("cd '{}'; {script}", dir.display()));
     ensure!(offline("gaggle restore usb --list")?.ok()?.lines().count() == 3);
     let extract = format!(
         "gaggle restore usb --to out; diff -r --no-dereference before out/default/{volume}; cat out/objects.json"

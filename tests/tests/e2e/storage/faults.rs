@@ -1,6 +1,6 @@
 //! Volumes and logs through lost disks, corruption, partitions and shutdowns.
 
-use super::{at_home, contains, eventually_says, pieces};
+use super::{at_home, contains, eventually_says, pieces, with_grace};
 use anyhow::{Context, Result, ensure};
 use gaggle_lab::bench::{Bench, Desktop, Up, eventually, on_bench, on_cluster, poll};
 use gaggle_lab::testing::kube::SOON;
@@ -49,8 +49,7 @@ fn checksum(node: &Desktop, name: &str) -> Result<String> {
 #[test]
 fn files_and_logs_survive_corruption_and_a_lost_disk() {
     on_bench(3, |bench| {
-        let up = Up { environment: vec![("GAGGLE_STORAGE_GRACE".into(), "10".into())], ..Up::default() };
-        bench.up_with(&[1, 2, 3], &up)?;
+        bench.up_with(&[1, 2, 3], &with_grace(10))?;
         let (first, lost) = (bench.desktop(1), bench.desktop(3));
         first.gaggle("volume create data")?.ok()?;
 
@@ -220,11 +219,7 @@ fn a_leaving_node_hands_over_its_last_copies_and_a_full_disk_is_reported() {
 fn full_deleted_volumes_and_logs_are_collected() {
     on_bench(1, |bench| {
         let node = bench.desktop(1);
-        node.start_daemon(&Up {
-            environment: vec![("GAGGLE_STORAGE_GRACE".into(), "4".into())],
-            ..Up::default()
-        })?;
-        bench.assembled(&[1])?;
+        bench.up_with(&[1], &with_grace(4))?;
         node.gaggle("volume create data")?.ok()?;
         node.start_on_volume("writer", "data", "seq 1000 | tee f")?;
         node.log_of_succeeded("writer")?;
@@ -266,8 +261,7 @@ fn full_a_power_cut_leaves_no_marker_without_its_output() {
 #[test]
 fn full_an_upload_may_take_longer_than_garbage_is_kept() {
     on_bench(2, |bench| {
-        let up = Up { environment: vec![("GAGGLE_STORAGE_GRACE".into(), "8".into())], ..Up::default() };
-        bench.up_with(&[1, 2], &up)?;
+        bench.up_with(&[1, 2], &with_grace(8))?;
         bench.shape_links(50)?;
         let upload = "gaggle volume create data >&2; head -c 160MB /dev/urandom > f; gaggle volume put f data: >&2; md5sum < f";
         let sum = at_home(bench.desktop(1), upload)?.ok()?;
@@ -282,10 +276,7 @@ fn full_an_upload_may_take_longer_than_garbage_is_kept() {
 fn full_a_guest_stores_again_what_was_collected_while_it_slept() {
     on_bench(2, |bench| {
         let [host, guest] = [1, 2].map(|index| bench.desktop(index));
-        host.start_daemon(&Up {
-            environment: vec![("GAGGLE_STORAGE_GRACE".into(), "8".into())],
-            ..Up::default()
-        })?;
+        host.start_daemon(&with_grace(8))?;
         guest.start_daemon(&Up::default().arg("--guest"))?;
         eventually_says(guest, "status", "1 guest are up")?;
         bench.shape_links(50)?;

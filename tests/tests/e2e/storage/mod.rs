@@ -11,7 +11,7 @@ mod transfer;
 mod undo;
 
 use anyhow::{Result, ensure};
-use gaggle_lab::bench::{Bench, Desktop, Outcome, poll};
+use gaggle_lab::bench::{Bench, Desktop, Outcome, Up, poll};
 use gaggle_lab::testing::kube::SOON;
 use std::fs;
 use std::path::PathBuf;
@@ -52,6 +52,11 @@ pub(crate) fn has_direct_reads(node: &Desktop) -> Result<bool> {
 
 fn pieces(node: &Desktop) -> Result<Vec<PathBuf>> {
     fs::read_dir(node.data_dir().join("storage/pieces"))?.map(|entry| Ok(entry?.path())).collect()
+}
+
+/// A daemon that collects garbage after so many seconds.
+fn with_grace(seconds: u64) -> Up {
+    Up { environment: vec![("GAGGLE_STORAGE_GRACE".into(), seconds.to_string())], ..Up::default() }
 }
 
 fn contains(text: String, wanted: &str) -> Result<()> {

@@ -130,8 +130,7 @@ impl<'a> Guest<'a> {
     pub(super) fn report(&self) -> String {
         let journal = self.run("journalctl --no-pager -n 80 -u gaggle -u systemd-suspend -u systemd-logind");
         let console = self.console();
-        let last: Vec<_> = console.lines().rev().take(40).collect();
-        let last: Vec<_> = last.into_iter().rev().collect();
-        format!("\n--- console ---\n{}\n--- journal ---\n{}", last.join("\n"), journal.unwrap_or_default())
+        let last = crate::commands::last_lines(&console, 40);
+        format!("\n--- console ---\n{last}\n--- journal ---\n{}", journal.unwrap_or_default())
     }
 }

@@ -41,10 +41,7 @@ pub(super) struct Cloud {
 impl Cloud {
     /// Starts the servers with their files in `dir`, and creates the buckets. Anybody may read the bucket `public`.
     pub(super) fn start(bench: &Bench, dir: &Path, buckets: &[&str]) -> Result<Self> {
-        let mut setup = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/setup"));
-        setup.arg("--s3-server");
-        let weed =
-            Running::start(setup)?.wait(INSTALLED_WITHIN)?.context("installing takes too long")?.ok()?;
+        let weed = crate::skim::install("--s3-server", INSTALLED_WITHIN)?;
         let mut keys = Command::new("sh");
         keys.args(["-ec", KEYS, "keys", LESSON_HOST]).current_dir(dir);
         Running::start(keys)?.wait(ANSWERS_WITHIN)?.context("openssl takes too long")?.ok()?;
@@ -75,9 +72,8 @@ impl Cloud {
         let serve = format!(
             "cd '{}' && exec unshare --mount sh -ec 'mount -t tmpfs s3 /tmp; cp s3.* /tmp; cd /tmp; exec /dev/fd/3 \"$@\"' weed \
              server -dir=. -ip={gateway} -master.telemetry=false -master.volumeSizeLimitMB=100 -volume.max=100 -s3 \
-             -s3.config=s3.json -s3.port=9000 -s3.port.https=443 -s3.cert.file=s3.crt -s3.key.file=s3.key 3< '{}'",
-            dir.display(),
-            weed.trim()
+             -s3.config=s3.json -s3.port=9000 -s3.port.https=443 -s3.cert.file=s3.crt -s3.key.file=s3.key 3< '{weed}'",
+            dir.display()
         );
         let mut servers = vec![Running::start(bench.visitor(&serve)?)?];
         let (enter, mock) = (format!("cd '{}'", dir.display()), crate::python::clients().join("gcs_mock.py"));

@@ -158,10 +158,7 @@ fn prepare(bench: &Bench, dir: &Path) -> Result<Vec<Running>> {
 
 /// Like [`play`], but goes on after a failure and reports all of them.
 fn play_all(node: &Desktop, dir: &Path, lines: &[Line]) -> Result<()> {
-    let failures = lines.iter().filter_map(|line| play(node, dir, &[*line]).err());
-    let failures: Vec<_> = failures.map(|error| format!("{error:#}")).collect();
-    ensure!(failures.is_empty(), "{}", failures.join("\n"));
-    Ok(())
+    crate::commands::all(lines.iter().map(|line| play(node, dir, &[*line])))
 }
 
 #[test]

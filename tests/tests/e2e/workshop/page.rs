@@ -1,7 +1,7 @@
 //! Runs the commands of docs/workshop.md as they are written, and on the laptops those that `gaggle invite` prints.
 
 use super::{AFTER_THE_GUESTS, inputs, map_without_the_guests, shows, switch_on_behind_nat};
-use crate::guide::{script, wait_for_line};
+use crate::guide::{read_page, script, wait_for_line};
 use crate::image_stores::{install_new_docker, switch_engine};
 use crate::workflows::lesson;
 use anyhow::{Context, Result, ensure};
@@ -9,7 +9,6 @@ use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, with_bench};
 use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::script::play;
 use serde_json::json;
-use std::path::Path;
 use std::time::Duration;
 
 const NODES: usize = 6;
@@ -48,7 +47,7 @@ fn join(bench: &Bench, slide: &str) -> Result<()> {
 
 #[test]
 fn full_a_workshop_runs_as_its_page_says() -> Result<()> {
-    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/workshop.md"))?;
+    let page = read_page("workshop.md")?;
     let blocks: Vec<_> =
         page.split("```sh\n").skip(1).filter_map(|rest| Some(rest.split_once("```")?.0)).collect();
     let [up, invite, status, accounts, end] = blocks[..] else {

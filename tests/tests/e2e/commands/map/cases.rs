@@ -1,6 +1,6 @@
 //! What a result depends on, the tasks' environment, parameters, and control of a run.
 
-use super::super::scripts;
+use super::super::scripts_after;
 use anyhow::Result;
 use gaggle_lab::bench::{Bench, Desktop};
 
@@ -178,9 +178,7 @@ pub(crate) fn prelude(node: &Desktop) -> Result<String> {
 }
 
 pub(crate) fn run(node: &Desktop, named: &[(&str, &str)]) -> Result<()> {
-    let prelude = prelude(node)?;
-    let texts: Vec<_> = named.iter().map(|(name, text)| (*name, format!("{prelude}{text}"))).collect();
-    scripts(node, &texts.iter().map(|(name, text)| (*name, text.as_str())).collect::<Vec<_>>())
+    scripts_after(node, &prelude(node)?, named)
 }
 
 pub(crate) fn results_are_what_their_keys_say(bench: &Bench) -> Result<()> {

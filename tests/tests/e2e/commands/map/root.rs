@@ -1,13 +1,10 @@
 //! A ROOT macro over real files, in an image like CMSSW's: with an entrypoint, and a user that is not root.
 
 use super::cases::run;
-use crate::skim::{finish, real_data, root};
+use super::packages::set_up;
+use crate::skim::real_data;
 use anyhow::Result;
 use gaggle_lab::bench::{Running, on_cluster};
-use std::process::Command;
-use std::time::Duration;
-
-const INSTALLED_WITHIN: Duration = Duration::from_secs(1500);
 
 /// The image has busybox, this machine's C library, and ROOT at the path for which it was installed.
 const IMAGE: &str = r#"
@@ -42,9 +39,7 @@ skim() { out=$1; shift; ok gaggle map --image root:1 --include muons.C -o $out -
 #[ignore = "needs GAGGLE_DATA and micromamba"]
 fn full_a_root_macro_equals_a_direct_run_also_over_xrootd() -> Result<()> {
     let data = real_data().canonicalize()?;
-    let mut setup = Command::new(root().join("scripts/setup"));
-    setup.arg("--root");
-    let prefix = finish(setup, INSTALLED_WITHIN)?.trim().to_owned();
+    let prefix = set_up("--root")?;
     on_cluster(2, |bench| {
         let server = format!("{}:1094", bench.layout().gateway());
         // It refuses to run as root, and leaves sockets in /tmp.

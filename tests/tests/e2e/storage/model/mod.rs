@@ -4,7 +4,7 @@
 mod common;
 mod local;
 
-use super::pieces;
+use super::{pieces, with_grace};
 use anyhow::{Context, Result, ensure};
 use common::Pod;
 use gaggle_lab::bench::{Bench, Up, eventually, on_bench};
@@ -120,10 +120,7 @@ fn run(bench: &Bench, seed: u64, rounds: usize, durability: &str) -> Result<()> 
     let run = Run {
         bench,
         seed: Seed::new(seed),
-        up: Up {
-            environment: vec![("GAGGLE_STORAGE_GRACE".into(), GRACE.as_secs().to_string())],
-            ..Up::default()
-        },
+        up: with_grace(GRACE.as_secs()),
         local: local.path(),
         data: (0..65_521).map(|_| random.below(256) as u8).collect::<Vec<_>>().repeat(PIECE / 60_000),
     };

@@ -4,11 +4,10 @@ mod cases;
 mod institute;
 
 use super::{inputs, model, overnight};
-use crate::skim::{self, finish, root};
+use crate::skim::{self, root};
 use anyhow::Result;
 use gaggle_lab::bench::{Bench, Up, on_bench, poll};
 use gaggle_tests::kubernetes::Kubernetes;
-use std::process::Command;
 use std::time::Duration;
 
 const INSTALLED_WITHIN: Duration = Duration::from_secs(900);
@@ -46,12 +45,10 @@ type Scripts<'a> = &'a dyn Fn(&[(&str, &str)]) -> Result<()>;
 
 /// Each test node after d2 is a further node of Kubernetes.
 fn on_clusters(desktops: usize, test: impl FnOnce(&Bench, Scripts<'_>) -> Result<()>) -> Result<()> {
-    let mut setup = Command::new(root().join("scripts/setup"));
-    setup.arg("--kubernetes");
-    let programs = finish(setup, INSTALLED_WITHIN)?;
+    let programs = skim::install("--kubernetes", INSTALLED_WITHIN)?;
     on_bench(desktops, |bench: &Bench| {
         let user = bench.desktop(2);
-        let cluster = Kubernetes::new(bench, programs.trim().as_ref(), bench.desktop(1))?;
+        let cluster = Kubernetes::new(bench, programs.as_ref(), bench.desktop(1))?;
         bench.up_with(&[2], &Up::default())?;
         cluster.push_images(user)?;
         let nodes = bench.desktops().iter().filter(|node| node.index() != 2);
@@ -63,11 +60,8 @@ fn on_clusters(desktops: usize, test: impl FnOnce(&Bench, Scripts<'_>) -> Result
             cluster.registry(),
             cluster.server
         );
-        test(bench, &|named| {
-            let texts: Vec<_> =
-                named.iter().map(|(name, text)| (*name, format!("{variables}{FUNCTIONS}{text}"))).collect();
-            super::cases::run(user, &Vec::from_iter(texts.iter().map(|(name, text)| (*name, text.as_str()))))
-        })
+        let first = format!("{}{variables}{FUNCTIONS}", super::cases::prelude(user)?);
+        test(bench, &|named| crate::commands::scripts_after(user, &first, named))
     });
     Ok(())
 }

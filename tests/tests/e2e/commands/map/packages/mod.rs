@@ -2,12 +2,11 @@
 
 use super::cases::{prelude, run};
 use crate::commands::script_within;
-use crate::skim::{finish, real_data, root};
+use crate::skim::{install, real_data, root};
 use anyhow::Result;
 use gaggle_lab::bench::{Running, on_bench};
 use gaggle_lab::testing::kube::SOON;
 use gaggle_tests::package_proxy::PackageProxy;
-use std::process::Command;
 use std::time::Duration;
 
 const INSTALLED_WITHIN: Duration = Duration::from_secs(1500);
@@ -159,9 +158,7 @@ grep 'Events \[' counts/*; [ "$(cat bins/* | awk '/^bin/ { sum += $2 } END { pri
 "#;
 
 pub(crate) fn set_up(option: &str) -> Result<String> {
-    let mut setup = Command::new(root().join("scripts/setup"));
-    setup.arg(option);
-    Ok(finish(setup, INSTALLED_WITHIN)?.trim().to_owned())
+    install(option, INSTALLED_WITHIN)
 }
 
 #[test]
