@@ -3,7 +3,7 @@
 use super::Row;
 use super::run::Cluster;
 use anyhow::{Context, Result, ensure};
-use gaggle_lab::bench::{Desktop, Outcome, poll};
+use gaggle_lab::bench::{Desktop, Outcome, poll, poll_for_text};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -105,22 +105,16 @@ impl Case<'_> {
 
     /// Waits until a pod's log holds all of these words.
     pub(crate) fn log(&self, pod: &str, words: &[&str]) -> Result<()> {
-        poll(self.within(STARTS), &format!("{words:?} in the log of {pod}"), || {
-            let log = self.kubectl(&format!("logs {pod}"))?;
-            let missing: Vec<_> = words.iter().filter(|word| !log.contains(**word)).collect();
-            ensure!(missing.is_empty(), "{missing:?} not in {log:?}");
-            Ok(Some(()))
-        })
+        self.prints(&format!("logs {pod}"), words)
     }
 
     /// Waits until a command in a pod prints these words.
     pub(crate) fn exec(&self, pod: &str, command: &str, words: &[&str]) -> Result<()> {
-        poll(self.within(STARTS), &format!("{words:?} from {command:?} in {pod}"), || {
-            let said = self.kubectl(&format!("exec {pod} -- {command}"))?;
-            let missing: Vec<_> = words.iter().filter(|word| !said.contains(**word)).collect();
-            ensure!(missing.is_empty(), "{missing:?} not in {said:?}");
-            Ok(Some(()))
-        })
+        self.prints(&format!("exec {pod} -- {command}"), words)
+    }
+
+    fn prints(&self, line: &str, words: &[&str]) -> Result<()> {
+        poll_for_text(self.within(STARTS), words, || self.kubectl(line)).with_context(|| line.to_owned())
     }
 
     /// A field of an object, as kubectl prints it.

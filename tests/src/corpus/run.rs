@@ -2,7 +2,7 @@
 
 use super::case::Case;
 use super::{Row, Unit, namespaces, said, stand_ins, stories};
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use gaggle_lab::bench::{Bench, Desktop, Outcome as Ran, Running};
 use gaggle_lab::history::access::Access;
 use serde_json::{Value, json};
@@ -233,42 +233,27 @@ fn try_unit(
     known: &(dyn Fn(&Row) -> bool + Sync),
 ) -> Vec<Outcome> {
     let mut later: Vec<(usize, Case)> = Vec::new();
-    let mut results: Vec<Option<Result<()>>> = unit.rows.iter().map(|_| None).collect();
+    let mut outcomes = Vec::new();
     for (index, row) in unit.rows.iter().enumerate() {
         let patience = known(row).then_some(KNOWN);
         let namespace = unit.namespace.as_str();
         let mut case = Case { row, namespace, cluster, patience, objects: Vec::new() };
         let is_alive = row.kinds.iter().all(|kind| served.contains(kind));
-        if !is_alive {
-            results[index] = Some(Err(anyhow!("not all of {:?} are served", row.kinds)));
-            continue;
-        }
+        let mut result =
+            if is_alive { applied(&mut case) } else { Err(anyhow!("not all of {:?} are served", row.kinds)) };
         // Something that comes with another file of the same bundle.
         let waits = unit.rows[index + 1..].iter().any(|other| row.says(&other.file));
-        results[index] = match applied(&mut case) {
-            Ok(()) if waits => {
-                later.push((index, case));
-                None
-            }
-            Ok(()) => Some(outcome(&case)),
-            Err(error) => Some(Err(error)),
-        };
+        if result.is_ok() && waits {
+            later.push((index, case));
+        } else {
+            result = result.and_then(|()| outcome(&case));
+        }
+        outcomes.push(Outcome { row: row.clone(), is_alive, result });
     }
     for (index, case) in later {
-        results[index] = Some(outcome(&case));
+        outcomes[index].result = outcome(&case);
     }
-    let rows = unit.rows.iter().cloned();
-    rows.zip(results)
-        .map(|(row, result)| Outcome {
-            is_alive: row.kinds.iter().all(|kind| served.contains(kind)),
-            row,
-            result: result.unwrap_or_else(untried),
-        })
-        .collect()
-}
-
-fn untried() -> Result<()> {
-    bail!("it was not tried")
+    outcomes
 }
 
 /// Applies a file and reads it back; or sees it refused, as is expected.

@@ -123,8 +123,8 @@ static STORIES: &[Story] = &[
         case.until(LATER, "a Job of a minute, complete", || {
             let mut jobs = case.cluster.seen("jobs");
             jobs.retain(|job| job["metadata"]["namespace"] == case.namespace);
-            let done = |job: &&Value| condition(job, "Complete").is_some();
-            ensure!(jobs.iter().any(|job| done(&job)), "{} Jobs, none complete", jobs.len());
+            let is_done = |job: &Value| condition(job, "Complete").is_some();
+            ensure!(jobs.iter().any(is_done), "{} Jobs, none complete", jobs.len());
             Ok(())
         })?;
         case.is("cronjob/hello", ".spec.suspend", "false")?;
@@ -381,10 +381,10 @@ static STORIES: &[Story] = &[
         case.pod("redis", STARTS, "it to start again", |pod| restarts(pod) == 1)?;
         case.exec("redis", "cat /data/redis/f", &["kept"])
     }),
-    story("one-constraint.yaml", |case| zones(case, Zones::Set), |case| zones(case, Zones::Removed)),
+    story("one-constraint.yaml", set_zones, remove_zones),
     story("two-constraints.yaml", conflict, |case| {
         pending(case, "mypod", "topology spread constraints")?;
-        zones(case, Zones::Removed)
+        remove_zones(case)
     }),
     story("pods/two-container-pod.yaml", nothing, |case| {
         case.pod("two-containers", STARTS, "one of them to end", |pod| {
@@ -405,7 +405,7 @@ static STORIES: &[Story] = &[
 
 /// The resources of the only pod's containers.
 fn resources(case: &Case, wanted: &[Value]) -> Result<()> {
-    let pod: Value = serde_json::from_str(&case.kubectl(&format!("get pod {} -o json", case.one("pod")?))?)?;
+    let pod = case.try_kubectl(&format!("get pod {} -o json", case.one("pod")?))?.json()?;
     let containers = pod["spec"]["containers"].as_array().context("no containers")?;
     let is: Vec<&Value> = containers.iter().map(|container| &container["resources"]).collect();
     ensure!(is.iter().copied().eq(wanted), "{is:?}");
@@ -418,8 +418,7 @@ fn memory(case: &Case, limit: &str, request: &str) -> Result<()> {
 
 /// Who manages the replicas of the Deployment.
 fn replicas_owner(case: &Case) -> Result<Vec<String>> {
-    let text = case.kubectl("get deployment nginx-deployment -o json --show-managed-fields")?;
-    let object: Value = serde_json::from_str(&text)?;
+    let object = case.try_kubectl("get deployment nginx-deployment -o json --show-managed-fields")?.json()?;
     let managers = object["metadata"]["managedFields"].as_array().cloned().unwrap_or_default();
     let owns = |entry: &&Value| entry["fieldsV1"]["f:spec"]["f:replicas"].is_object();
     let name = |entry: &Value| format!("{} {}", entry["manager"], entry["operation"]).replace('"', "");
@@ -453,25 +452,21 @@ fn inspect(case: &Case, pod: &str, format: &str) -> Result<String> {
     Ok(desktop.docker(&format!("inspect -f '{format}' {id}"))?.ok()?.trim().to_owned())
 }
 
-enum Zones {
-    Set,
-    Removed,
-}
-
 /// Two zones: the first two desktops, and the third.
-fn zones(case: &Case, zones: Zones) -> Result<()> {
+fn set_zones(case: &Case) -> Result<()> {
     for (node, zone) in [(1, "a"), (2, "a"), (3, "b")] {
-        match zones {
-            Zones::Set => label(case, node, &format!("zone={zone} node=node{node}"))?,
-            Zones::Removed => label(case, node, "zone- node-")?,
-        }
+        label(case, node, &format!("zone={zone} node=node{node}"))?;
     }
     Ok(())
 }
 
+fn remove_zones(case: &Case) -> Result<()> {
+    (1..=3).try_for_each(|node| label(case, node, "zone- node-"))
+}
+
 /// Pods in such places that the zones ask for another desktop than the desktops do.
 fn conflict(case: &Case) -> Result<()> {
-    zones(case, Zones::Set)?;
+    set_zones(case)?;
     let pods: Vec<Value> = [1, 1, 2, 3, 3]
         .iter()
         .enumerate()
