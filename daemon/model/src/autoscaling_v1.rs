@@ -138,11 +138,7 @@ pub(crate) fn default(scaler: &mut Value) {
 }
 
 pub(crate) fn validate(scaler: &Value, problems: &mut Problems) {
-    let percent = scaler.pointer("/spec").and_then(|spec| spec.get(CPU_TARGET));
-    if percent.and_then(Value::as_i64).is_some_and(|percent| percent < 1) {
-        let percent = percent.cloned().unwrap_or_default();
-        problems.invalid(&format!("spec.{CPU_TARGET}"), &percent, "must be greater than 0");
-    }
+    problems.positive(&format!("spec.{CPU_TARGET}"), &scaler["spec"][CPU_TARGET]);
     let annotations = scaler.pointer("/metadata/annotations").and_then(Value::as_object);
     for (_, _, annotation) in BESIDE {
         let Some(written) = annotations.and_then(|all| all.get(annotation)) else { continue };

@@ -1,11 +1,13 @@
 //! Descriptors of the authentication and authorization review kinds, which are never stored.
 
-use super::kinds::Scope;
+use super::kinds::{Scope, TypeScope};
 use super::schema::{Describe, describe};
+use k8s_openapi::Resource;
 use k8s_openapi::api::authentication::v1::{SelfSubjectReview, TokenReview};
 use k8s_openapi::api::authorization::v1::{
     LocalSubjectAccessReview, SelfSubjectAccessReview, SelfSubjectRulesReview, SubjectAccessReview,
 };
+use k8s_openapi::schemars::JsonSchema;
 
 /// The API version of all review kinds.
 pub const VERSION: &str = "v1";
@@ -46,63 +48,30 @@ pub enum Question {
 
 /// The review kinds that the API serves.
 pub static ALL: &[Review] = &[
-    Review {
-        group: "authentication.k8s.io",
-        kind: "SelfSubjectReview",
-        plural: "selfsubjectreviews",
-        singular: "selfsubjectreview",
-        scope: Scope::Cluster,
-        describe: describe::<SelfSubjectReview>,
-        question: Question::SelfSubject,
-    },
-    Review {
-        group: "authentication.k8s.io",
-        kind: "TokenReview",
-        plural: "tokenreviews",
-        singular: "tokenreview",
-        scope: Scope::Cluster,
-        describe: describe::<TokenReview>,
-        question: Question::Token,
-    },
-    Review {
-        group: "authorization.k8s.io",
-        kind: "SelfSubjectAccessReview",
-        plural: "selfsubjectaccessreviews",
-        singular: "selfsubjectaccessreview",
-        scope: Scope::Cluster,
-        describe: describe::<SelfSubjectAccessReview>,
-        question: Question::SelfAccess,
-    },
-    Review {
-        group: "authorization.k8s.io",
-        kind: "SelfSubjectRulesReview",
-        plural: "selfsubjectrulesreviews",
-        singular: "selfsubjectrulesreview",
-        scope: Scope::Cluster,
-        describe: describe::<SelfSubjectRulesReview>,
-        question: Question::SelfRules,
-    },
-    Review {
-        group: "authorization.k8s.io",
-        kind: "SubjectAccessReview",
-        plural: "subjectaccessreviews",
-        singular: "subjectaccessreview",
-        scope: Scope::Cluster,
-        describe: describe::<SubjectAccessReview>,
-        question: Question::Access,
-    },
-    Review {
-        group: "authorization.k8s.io",
-        kind: "LocalSubjectAccessReview",
-        plural: "localsubjectaccessreviews",
-        singular: "localsubjectaccessreview",
-        scope: Scope::Namespaced,
-        describe: describe::<LocalSubjectAccessReview>,
-        question: Question::LocalAccess,
-    },
+    Review::of::<SelfSubjectReview>("selfsubjectreview", Question::SelfSubject),
+    Review::of::<TokenReview>("tokenreview", Question::Token),
+    Review::of::<SelfSubjectAccessReview>("selfsubjectaccessreview", Question::SelfAccess),
+    Review::of::<SelfSubjectRulesReview>("selfsubjectrulesreview", Question::SelfRules),
+    Review::of::<SubjectAccessReview>("subjectaccessreview", Question::Access),
+    Review::of::<LocalSubjectAccessReview>("localsubjectaccessreview", Question::LocalAccess),
 ];
 
 impl Review {
+    const fn of<T: Resource<Scope: TypeScope> + JsonSchema>(
+        singular: &'static str,
+        question: Question,
+    ) -> Self {
+        Self {
+            group: T::GROUP,
+            kind: T::KIND,
+            plural: T::URL_PATH_SEGMENT,
+            singular,
+            scope: <T::Scope as TypeScope>::SCOPE,
+            describe: describe::<T>,
+            question,
+        }
+    }
+
     /// Where it is asked, as the router writes paths.
     pub fn route(&self) -> String {
         let inside = if self.scope == Scope::Namespaced { "namespaces/{namespace}/" } else { "" };

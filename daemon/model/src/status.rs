@@ -78,15 +78,13 @@ impl ApiError {
             (_, "") => format!("{subject} is forbidden: {why}"),
             (_, name) => format!("{subject} {name:?} is forbidden: {why}"),
         };
-        let mut error = Self::new(403, "Forbidden", message);
         let mut details = json!({"kind": resource});
         for (field, value) in [("name", name), ("group", group)] {
             if !value.is_empty() {
                 details[field] = value.into();
             }
         }
-        error.details = Some(Box::new(details));
-        error
+        Self::new(403, "Forbidden", message).with_details(details)
     }
 
     /// 404 for a path that the API does not serve.
@@ -145,9 +143,7 @@ impl ApiError {
                 json!({"reason": "FieldManagerConflict", "message": message, "field": field})
             })
             .collect();
-        let mut error = Self::new(409, "Conflict", message);
-        error.details = Some(Box::new(json!({"causes": causes})));
-        error
+        Self::new(409, "Conflict", message).with_details(json!({"causes": causes}))
     }
 
     /// 410: the requested revision is no longer available.
@@ -191,14 +187,12 @@ impl ApiError {
             "" => called.to_owned(),
             group => format!("{called}.{group}"),
         };
-        let mut error = Self::new(422, "Invalid", format!("{subject} \"{name}\" is invalid: {all}"));
         let causes: Vec<Value> = causes
             .iter()
             .map(|c| json!({"reason": c.reason, "message": c.message, "field": c.field}))
             .collect();
         let details = json!({"name": name, "group": kind.group, "kind": called, "causes": causes});
-        error.details = Some(Box::new(details));
-        error
+        Self::new(422, "Invalid", format!("{subject} \"{name}\" is invalid: {all}")).with_details(details)
     }
 
     /// What a list or a watch may not ask for.
@@ -225,8 +219,7 @@ impl ApiError {
             error.retry_after_s = Some(UNCOUNTED_S);
             details["retryAfterSeconds"] = UNCOUNTED_S.into();
         }
-        error.details = Some(Box::new(details));
-        error
+        error.with_details(details)
     }
 
     /// 500: a failure of the server itself.
@@ -242,10 +235,9 @@ impl ApiError {
     /// The revision that was asked for has not reached this node yet.
     pub fn not_yet(asked: u64, current: u64) -> Self {
         let message = format!("Timeout: Too large resource version: {asked}, current: {current}");
-        let mut error = Self::new(504, "Timeout", message).retry();
         let causes = json!([{"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}]);
-        error.details = Some(Box::new(json!({"causes": causes, "retryAfterSeconds": RETRY_AFTER_S})));
-        error
+        let details = json!({"causes": causes, "retryAfterSeconds": RETRY_AFTER_S});
+        Self::new(504, "Timeout", message).retry().with_details(details)
     }
 
     /// Why a change has no place in this desktop's documents. 507 is WebDAV's, and says what it is.
@@ -305,14 +297,16 @@ impl ApiError {
         }
     }
 
-    fn retry(mut self) -> Self {
-        self.retry_after_s = Some(RETRY_AFTER_S);
-        self
+    fn retry(self) -> Self {
+        Self { retry_after_s: Some(RETRY_AFTER_S), ..self }
     }
 
-    fn about(mut self, kind: &Kind, name: &str) -> Self {
-        self.details = Some(Box::new(json!({"name": name, "group": kind.group, "kind": kind.plural})));
-        self
+    fn with_details(self, details: Value) -> Self {
+        Self { details: Some(Box::new(details)), ..self }
+    }
+
+    fn about(self, kind: &Kind, name: &str) -> Self {
+        self.with_details(json!({"name": name, "group": kind.group, "kind": kind.plural}))
     }
 
     /// The `Status` object, also sent inside watches.
@@ -323,8 +317,7 @@ impl ApiError {
         });
         if let Some(details) = &self.details {
             status["details"] = (**details).clone();
-        }
-        if let (Some(seconds), true) = (self.retry_after_s, self.details.is_none()) {
+        } else if let Some(seconds) = self.retry_after_s {
             status["details"] = json!({"retryAfterSeconds": seconds});
         }
         status

@@ -131,7 +131,7 @@ pub(crate) fn stateful_set(set: &mut Value) {
     let retention = child(spec, "persistentVolumeClaimRetentionPolicy");
     default_to(retention, "whenDeleted", "Retain");
     default_to(retention, "whenScaled", "Retain");
-    for claim in spec.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut).into_iter().flatten() {
+    for claim in items_mut(spec, "volumeClaimTemplates") {
         default_to(claim, "apiVersion", "v1");
         default_to(claim, "kind", "PersistentVolumeClaim");
         default_to(child(claim, "spec"), "volumeMode", "Filesystem");
@@ -144,34 +144,25 @@ fn has_no_fields(given: Option<&Value>) -> bool {
     given.and_then(Value::as_object).is_none_or(|given| given.is_empty())
 }
 
-/// What makes pods and has no labels has theirs.
-fn labels_of_template(owner: &mut Value) {
+/// Copies the labels of the pod template to `part.field`, unless that has labels of its own.
+fn labels_of_template(owner: &mut Value, part: &str, field: &str) {
     let labels = owner.pointer("/spec/template/metadata/labels").cloned();
     if let Some(labels) = labels.filter(|labels| !has_no_fields(Some(labels)))
-        && has_no_fields(owner.pointer("/metadata/labels"))
+        && has_no_fields(owner[part].get(field))
     {
-        set(child(owner, "metadata"), "labels", labels);
+        set(child(owner, part), field, labels);
     }
 }
 
 /// Labels and selector are the template's where they were left out.
 pub(crate) fn replication_controller(controller: &mut Value) {
-    let labels = controller.pointer("/spec/template/metadata/labels").cloned();
-    if let Some(labels) = labels.filter(|labels| !has_no_fields(Some(labels)))
-        && has_no_fields(controller.pointer("/spec/selector"))
-    {
-        set(child(controller, "spec"), "selector", labels);
-    }
-    labels_of_template(controller);
+    labels_of_template(controller, "spec", "selector");
+    labels_of_template(controller, "metadata", "labels");
     let spec = child(controller, "spec");
     default_to(spec, "replicas", 1);
     if spec.get("template").is_some_and(Value::is_object) {
         template(spec);
     }
-}
-
-pub(crate) fn pod_template(object: &mut Value) {
-    template(object);
 }
 
 pub(crate) fn autoscaler(scaler: &mut Value) {
@@ -212,7 +203,7 @@ pub(crate) fn daemon_set(set: &mut Value) {
 pub(crate) fn job(job: &mut Value) {
     job_spec(child(job, "spec"));
     job_selector(job);
-    labels_of_template(job);
+    labels_of_template(job, "metadata", "labels");
 }
 
 pub(crate) fn cron_job(cron_job: &mut Value) {
@@ -228,17 +219,12 @@ pub(crate) fn cron_job(cron_job: &mut Value) {
 
 fn job_spec(spec: &mut Value) {
     // With neither, one pod is to succeed once; with parallelism alone, any success ends a work queue.
-    if spec.get("completions").is_none_or(Value::is_null)
-        && spec.get("parallelism").is_none_or(Value::is_null)
-    {
+    if spec["completions"].is_null() && spec["parallelism"].is_null() {
         set(spec, "completions", 1);
     }
     default_to(spec, "parallelism", 1);
-    if spec.get("backoffLimitPerIndex").is_none_or(Value::is_null) {
-        default_to(spec, "backoffLimit", 6);
-    } else {
-        default_to(spec, "backoffLimit", i32::MAX);
-    }
+    let backoff_limit = if spec["backoffLimitPerIndex"].is_null() { 6 } else { i32::MAX };
+    default_to(spec, "backoffLimit", backoff_limit);
     default_to(spec, "completionMode", "NonIndexed");
     default_to(spec, "suspend", false);
     let replacement = if failure_policy(spec) { "Failed" } else { "TerminatingOrFailed" };
@@ -279,7 +265,7 @@ fn job_selector(job: &mut Value) {
     }
 }
 
-fn template(spec: &mut Value) {
+pub(crate) fn template(spec: &mut Value) {
     pod::spec(child(child(spec, "template"), "spec"));
 }
 

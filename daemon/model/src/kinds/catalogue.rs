@@ -6,7 +6,7 @@ use crate::blocking::blocking;
 use crate::definition::{self, DEFINITIONS};
 use gaggle_sched::state::{Object, Resource, Revision, Store, View};
 use std::any::Any;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// Tells one state of the definitions from another: how many there are, and the last change of one. (A definition that goes
@@ -23,7 +23,7 @@ pub struct Catalogue {
     mark: Mark,
     defined: Vec<Arc<Kind>>,
     /// By definition, so that a change of one costs the others nothing.
-    made: HashMap<String, (Revision, Vec<Arc<Kind>>)>,
+    made: BTreeMap<String, (Revision, Vec<Arc<Kind>>)>,
     documents: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
@@ -66,10 +66,8 @@ impl Catalogue {
             };
             (name, (object.revision(), kinds))
         });
-        let made: HashMap<String, (Revision, Vec<Arc<Kind>>)> = made.collect();
-        let by_name: BTreeMap<&String, &Vec<Arc<Kind>>> =
-            made.iter().map(|(name, (_, kinds))| (name, kinds)).collect();
-        let mut defined: Vec<Arc<Kind>> = by_name.into_values().flatten().cloned().collect();
+        let made: BTreeMap<String, (Revision, Vec<Arc<Kind>>)> = made.collect();
+        let mut defined: Vec<Arc<Kind>> = made.values().flat_map(|(_, kinds)| kinds).cloned().collect();
         defined.retain(|kind| !argo::is_built_in(kind) && !vertical::is_built_in(kind));
         defined.extend(argo::KINDS.iter().chain(vertical::KINDS.iter()).cloned());
         defined

@@ -1,7 +1,7 @@
 //! The kinds of the core group, and leases.
 
 use super::{Entry, Keeping, Propagation, Strategy, Subresource, Twin, field, strategy};
-use crate::value::{as_map, child, default_to, set, text};
+use crate::value::{child, default_to, set, text};
 use crate::{defaults, events_v1, table, validate};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{
@@ -102,7 +102,7 @@ pub(super) static KINDS: &[Entry] = &[
     },
     Entry {
         strategy: Strategy::SHOWN_DELETED,
-        default: defaults::pod_template,
+        default: defaults::template,
         validate: validate::workload::pod_template,
         ..Entry::of::<PodTemplate>(table::workload::POD_TEMPLATE)
     },
@@ -190,12 +190,10 @@ fn begin_pod(pod: &mut Value) {
 
 fn begin_service(service: &mut Value) {
     set(service, "status", json!({"loadBalancer": {}}));
-    let headless = matches!(text(service, "/spec/type"), "ExternalName");
     let spec = child(service, "spec");
-    if !headless {
+    if text(spec, "/type") != "ExternalName" {
         default_to(spec, "sessionAffinity", "None");
     }
-    as_map(spec);
 }
 
 /// The quality-of-service class of a pod: how kubernetes.io/docs/concepts/workloads/pods/pod-qos divides them.

@@ -147,10 +147,7 @@ impl Kind {
 
     /// What somebody's definition says of the kind; `None` for those of the table.
     pub fn definition(&self) -> Option<&definition::Version> {
-        match &self.of {
-            Of::Entry(_) | Of::Twin(_) => None,
-            Of::Definition(version) => Some(version.as_ref()),
-        }
+        self.by().err()
     }
 
     /// The table's entry, or whose definition it is.
@@ -200,10 +197,7 @@ impl Kind {
 
     /// Adds the schema of the Kubernetes type, and tells its name; `None` for a kind that people defined.
     pub(crate) fn describe(&self, generator: &mut SchemaGenerator) -> Option<String> {
-        match self.by() {
-            Ok(entry) => Some((entry.schema)(generator)),
-            Err(_) => None,
-        }
+        self.by().ok().map(|entry| (entry.schema)(generator))
     }
 
     pub(crate) fn cells(&self, object: &Value, now: Timestamp) -> Vec<Value> {

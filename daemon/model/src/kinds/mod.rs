@@ -132,7 +132,7 @@ pub(crate) struct Entry {
 }
 
 /// The scope that `k8s-openapi` gives a type.
-trait TypeScope {
+pub(crate) trait TypeScope {
     const SCOPE: Scope;
 }
 
