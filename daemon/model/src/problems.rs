@@ -1,6 +1,7 @@
 //! The validation errors of one object, in Kubernetes' wording.
 
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// More reasons than anybody reads; a hostile object must not make a megabyte of them.
 const CAUSES: usize = 32;
@@ -73,6 +74,13 @@ impl Problems {
         self.add("FieldValueDuplicate", field, format!("Duplicate value: {value:?}"));
     }
 
+    /// Checks that a name is not among those `seen` before, and adds it. An empty name is ignored.
+    pub(crate) fn unique<'a>(&mut self, field: &str, name: &'a str, seen: &mut BTreeSet<&'a str>) {
+        if !name.is_empty() && !seen.insert(name) {
+            self.duplicate(field, name);
+        }
+    }
+
     pub(crate) fn unknown(&mut self, field: &str, value: &str) {
         self.add("FieldValueNotFound", field, format!("Not found: {value:?}"));
     }
@@ -86,6 +94,17 @@ impl Problems {
         if !supported.contains(&value) {
             self.unsupported(field, value, supported);
         }
+    }
+
+    /// The same of the field `name` of what stands at `at`, if it is there.
+    pub(crate) fn optional_one_of(&mut self, at: &str, parent: &Value, name: &str, supported: &[&str]) {
+        if !parent[name].is_null() {
+            self.one_of(&format!("{at}.{name}"), parent[name].as_str().unwrap_or_default(), supported);
+        }
+    }
+
+    pub(crate) fn too_long(&mut self, field: &str, most_bytes: usize) {
+        self.add("FieldValueTooLong", field, format!("Too long: may not be more than {most_bytes} bytes"));
     }
 
     /// Checks the length of a list.
@@ -144,6 +163,13 @@ impl Problems {
         match parent[name].as_str() {
             None | Some("") => self.required(&format!("{at}.{name}"), ""),
             Some(_) => self.optional(at, parent, name, check),
+        }
+    }
+
+    /// Checks that the field `name` of what stands at `at` is a string that is not empty.
+    pub(crate) fn present(&mut self, at: &str, parent: &Value, name: &str) {
+        if parent[name].as_str().is_none_or(str::is_empty) {
+            self.required(&format!("{at}.{name}"), "");
         }
     }
 

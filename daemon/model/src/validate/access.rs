@@ -9,8 +9,7 @@ pub(crate) fn role(object: &Value, problems: &mut Problems) {
     for (i, rule) in items(object, "/rules").iter().enumerate() {
         if !items(rule, "/nonResourceURLs").is_empty() {
             let why = "namespaced rules cannot apply to non-resource URLs";
-            let given = rule.get("nonResourceURLs").unwrap_or(&Value::Null);
-            problems.invalid(&format!("rules[{i}].nonResourceURLs"), given, why);
+            problems.invalid(&format!("rules[{i}].nonResourceURLs"), &rule["nonResourceURLs"], why);
         }
     }
 }
@@ -37,9 +36,8 @@ fn rules(object: &Value, problems: &mut Problems) {
         if !is_empty("nonResourceURLs") {
             let of_resources = ["apiGroups", "resources", "resourceNames"];
             if of_resources.iter().any(|field| !is_empty(field)) {
-                let given = rule.get("nonResourceURLs").unwrap_or(&Value::Null);
                 let why = "rules cannot apply to both regular resources and non-resource URLs";
-                problems.invalid(&format!("{at}.nonResourceURLs"), given, why);
+                problems.invalid(&format!("{at}.nonResourceURLs"), &rule["nonResourceURLs"], why);
             }
             continue;
         }
@@ -70,17 +68,12 @@ pub(crate) fn cluster_binding(object: &Value, problems: &mut Problems) {
 fn bound(object: &Value, kinds: &[&str], problems: &mut Problems) {
     problems.one_of("roleRef.apiGroup", text(object, "/roleRef/apiGroup"), &["rbac.authorization.k8s.io"]);
     problems.one_of("roleRef.kind", text(object, "/roleRef/kind"), kinds);
-    match text(object, "/roleRef/name") {
-        "" => problems.required("roleRef.name", ""),
-        name => problems.form("roleRef.name", name, super::path_segment),
-    }
+    problems.mandatory("roleRef", &object["roleRef"], "name", super::path_segment);
     for (i, subject) in items(object, "/subjects").iter().enumerate() {
         let at = format!("subjects[{i}]");
         let kind = text(subject, "/kind");
         problems.one_of(&format!("{at}.kind"), kind, &["ServiceAccount", "User", "Group"]);
-        if text(subject, "/name").is_empty() {
-            problems.required(&format!("{at}.name"), "");
-        }
+        problems.present(&at, subject, "name");
         let group = match kind {
             "ServiceAccount" => Some(""),
             "User" | "Group" => Some("rbac.authorization.k8s.io"),
@@ -95,7 +88,6 @@ fn bound(object: &Value, kinds: &[&str], problems: &mut Problems) {
 /// Whoever may bind a role could otherwise be given another one.
 pub(crate) fn binding_update(new: &Value, old: &Value, problems: &mut Problems) {
     if new.get("roleRef") != old.get("roleRef") {
-        let given = new.get("roleRef").unwrap_or(&Value::Null);
-        problems.invalid("roleRef", given, "cannot change roleRef");
+        problems.invalid("roleRef", &new["roleRef"], "cannot change roleRef");
     }
 }

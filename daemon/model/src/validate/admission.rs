@@ -16,15 +16,12 @@ pub(crate) fn webhooks(object: &Value, problems: &mut Problems) {
     for (i, hook) in items(object, "/webhooks").iter().enumerate() {
         let at = format!("webhooks[{i}]");
         webhook(&at, hook, problems);
-        unique(&format!("{at}.name"), text(hook, "/name"), &mut seen, problems);
+        problems.unique(&format!("{at}.name"), text(hook, "/name"), &mut seen);
     }
 }
 
 fn webhook(at: &str, hook: &Value, problems: &mut Problems) {
-    match text(hook, "/name") {
-        "" => problems.required(&format!("{at}.name"), ""),
-        name => problems.form(&format!("{at}.name"), name, names::qualified_domain),
-    }
+    problems.mandatory(at, hook, "name", names::qualified_domain);
     rules(&format!("{at}.rules"), items(hook, "/rules"), problems);
     problems.one_of(&format!("{at}.failurePolicy"), text(hook, "/failurePolicy"), &["Fail", "Ignore"]);
     match text(hook, "/sideEffects") {
@@ -36,11 +33,8 @@ fn webhook(at: &str, hook: &Value, problems: &mut Problems) {
         problems.invalid(&format!("{at}.timeoutSeconds"), &seconds.into(), why);
     }
     selection(at, hook, problems);
-    if is_set(hook, "/reinvocationPolicy") {
-        let policy = text(hook, "/reinvocationPolicy");
-        problems.one_of(&format!("{at}.reinvocationPolicy"), policy, &["IfNeeded", "Never"]);
-    }
-    client(&format!("{at}.clientConfig"), hook.get("clientConfig").unwrap_or(&Value::Null), problems);
+    problems.optional_one_of(at, hook, "reinvocationPolicy", &["IfNeeded", "Never"]);
+    client(&format!("{at}.clientConfig"), &hook["clientConfig"], problems);
     conditions(&format!("{at}.matchConditions"), items(hook, "/matchConditions"), problems);
     let versions = items(hook, "/admissionReviewVersions");
     let at = format!("{at}.admissionReviewVersions");
@@ -57,9 +51,7 @@ fn client(at: &str, client: &Value, problems: &mut Problems) {
         (true, false) => url(&format!("{at}.url"), text(client, "/url"), problems),
         (false, true) => {
             for field in ["name", "namespace"] {
-                if text(client, &format!("/service/{field}")).is_empty() {
-                    problems.required(&format!("{at}.service.{field}"), "");
-                }
+                problems.present(&format!("{at}.service"), &client["service"], field);
             }
             port_number(&format!("{at}.service.port"), int(client, "/service/port").unwrap_or(0), problems);
             let path = text(client, "/service/path");
@@ -98,9 +90,7 @@ pub(crate) fn policy(object: &Value, problems: &mut Problems) {
     problems.one_of("spec.failurePolicy", failure, &["Fail", "Ignore"]);
     if is_set(object, "/spec/paramKind") {
         for field in ["apiVersion", "kind"] {
-            if text(object, &format!("/spec/paramKind/{field}")).is_empty() {
-                problems.required(&format!("spec.paramKind.{field}"), "");
-            }
+            problems.present("spec.paramKind", &object["spec"]["paramKind"], field);
         }
     }
     match object.pointer("/spec/matchConstraints").filter(|given| !given.is_null()) {
@@ -123,10 +113,8 @@ pub(crate) fn policy(object: &Value, problems: &mut Problems) {
     for (i, validation) in validations.iter().enumerate() {
         let at = format!("spec.validations[{i}]");
         expression(&format!("{at}.expression"), text(validation, "/expression"), problems);
-        if is_set(validation, "/reason") {
-            let reasons = ["Forbidden", "Invalid", "RequestEntityTooLarge", "Unauthorized"];
-            problems.one_of(&format!("{at}.reason"), text(validation, "/reason"), &reasons);
-        }
+        let reasons = ["Forbidden", "Invalid", "RequestEntityTooLarge", "Unauthorized"];
+        problems.optional_one_of(&at, validation, "reason", &reasons);
     }
     for (i, annotation) in annotations.iter().enumerate() {
         let at = format!("spec.auditAnnotations[{i}]");
@@ -144,10 +132,7 @@ fn expression(at: &str, expression: &str, problems: &mut Problems) {
 }
 
 pub(crate) fn binding(object: &Value, problems: &mut Problems) {
-    match text(object, "/spec/policyName") {
-        "" => problems.required("spec.policyName", ""),
-        name => problems.form("spec.policyName", name, names::subdomain),
-    }
+    problems.mandatory("spec", &object["spec"], "policyName", names::subdomain);
     if let Some(parameters) = object.pointer("/spec/paramRef").filter(|given| !given.is_null()) {
         match (text(parameters, "/name"), is_set(parameters, "/selector")) {
             ("", false) => problems.required("spec.paramRef", "one of name or selector must be specified"),
@@ -171,7 +156,7 @@ pub(crate) fn binding(object: &Value, problems: &mut Problems) {
     let mut seen = BTreeSet::new();
     for (i, action) in actions.iter().filter_map(Value::as_str).enumerate() {
         problems.one_of(&format!("{at}[{i}]"), action, &["Audit", "Deny", "Warn"]);
-        unique(&format!("{at}[{i}]"), action, &mut seen, problems);
+        problems.unique(&format!("{at}[{i}]"), action, &mut seen);
     }
     if seen.contains("Deny") && seen.contains("Warn") {
         let why = "must not contain both Deny and Warn (repeating the same validation failure information in the API \
@@ -190,7 +175,7 @@ fn resources(at: &str, given: &Value, problems: &mut Problems) {
 fn selection(at: &str, of: &Value, problems: &mut Problems) {
     problems.one_of(&format!("{at}.matchPolicy"), text(of, "/matchPolicy"), &["Equivalent", "Exact"]);
     for field in ["namespaceSelector", "objectSelector"] {
-        metadata::label_selector(&format!("{at}.{field}"), of.get(field).unwrap_or(&Value::Null), problems);
+        metadata::label_selector(&format!("{at}.{field}"), &of[field], problems);
     }
 }
 
@@ -235,16 +220,7 @@ fn conditions(at: &str, conditions: &[Value], problems: &mut Problems) {
         if text(condition, "/expression").trim().is_empty() {
             problems.required(&format!("{at}.expression"), "");
         }
-        match text(condition, "/name") {
-            "" => problems.required(&format!("{at}.name"), ""),
-            name => problems.form(&format!("{at}.name"), name, names::qualified_name),
-        }
-        unique(&format!("{at}.name"), text(condition, "/name"), &mut seen, problems);
-    }
-}
-
-fn unique<'a>(at: &str, name: &'a str, seen: &mut BTreeSet<&'a str>, problems: &mut Problems) {
-    if !name.is_empty() && !seen.insert(name) {
-        problems.duplicate(at, name);
+        problems.mandatory(&at, condition, "name", names::qualified_name);
+        problems.unique(&format!("{at}.name"), text(condition, "/name"), &mut seen);
     }
 }

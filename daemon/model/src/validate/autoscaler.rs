@@ -63,7 +63,7 @@ fn metric(at: &str, metric: &Value, problems: &mut Problems) {
 
 fn source(at: &str, kind: &str, source: &Value, problems: &mut Problems) {
     match kind {
-        "Resource" => problems.mandatory(at, source, "name", |_| Ok(())),
+        "Resource" => problems.present(at, source, "name"),
         "ContainerResource" => {
             pod::resource_name(&format!("{at}.name"), text(source, "/name"), problems);
             problems.mandatory(at, source, "container", names::label);
@@ -120,9 +120,7 @@ fn rules(at: &str, rules: &Value, problems: &mut Problems) {
     let (field, window) = (format!("{at}.stabilizationWindowSeconds"), &rules["stabilizationWindowSeconds"]);
     problems.not_negative(&field, Some(window));
     no_longer(&field, window, LONGEST_WINDOW_S, problems);
-    if let Some(select) = rules["selectPolicy"].as_str() {
-        problems.one_of(&format!("{at}.selectPolicy"), select, &["Disabled", "Max", "Min"]);
-    }
+    problems.optional_one_of(at, rules, "selectPolicy", &["Disabled", "Max", "Min"]);
     for (i, policy) in items(rules, "/policies").iter().enumerate() {
         let at = format!("{at}.policies[{i}]");
         problems.one_of(&format!("{at}.type"), text(policy, "/type"), &["Percent", "Pods"]);

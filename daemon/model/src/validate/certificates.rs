@@ -56,10 +56,7 @@ pub(crate) fn request(object: &Value, problems: &mut Problems) {
             problems.duplicate(&format!("spec.usages[{i}]"), usage);
         }
     }
-    match text(object, "/spec/signerName") {
-        "" => problems.required("spec.signerName", ""),
-        name => problems.form("spec.signerName", name, signer),
-    }
+    problems.mandatory("spec", &object["spec"], "signerName", signer);
     if let Some(seconds) = int(object, "/spec/expirationSeconds").filter(|seconds| *seconds < SHORTEST) {
         let why = "may not specify a duration less than 600 seconds (10 minutes)";
         problems.invalid("spec.expirationSeconds", &seconds.into(), why);

@@ -42,9 +42,7 @@ pub(crate) fn service(object: &Value, problems: &mut Problems) {
         return;
     }
     for field in ["namespace", "name"] {
-        if text(object, &format!("/spec/service/{field}")).is_empty() {
-            problems.required(&format!("spec.service.{field}"), "");
-        }
+        problems.present("spec.service", &object["spec"]["service"], field);
     }
     port_number("spec.service.port", int(object, "/spec/service/port").unwrap_or(0), problems);
     if unverified && verified {

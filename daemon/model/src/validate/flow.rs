@@ -82,9 +82,7 @@ fn subject(at: &str, subject: &Value, problems: &mut Problems) {
         let why = format!("{field} is required when subject kind is '{kind}'");
         return problems.required(&format!("{at}.{field}"), &why);
     }
-    if text(subject, &format!("/{field}/name")).is_empty() {
-        problems.required(&format!("{at}.{field}.name"), "");
-    }
+    problems.present(&format!("{at}.{field}"), &subject[field], "name");
     if kind == "ServiceAccount" && text(subject, "/serviceAccount/namespace").is_empty() {
         let why = "must specify namespace for service account";
         problems.required(&format!("{at}.serviceAccount.namespace"), why);

@@ -9,7 +9,7 @@ pub(crate) fn ingress(object: &Value, problems: &mut Problems) {
     let rules = items(object, "/spec/rules");
     let default = object.pointer("/spec/defaultBackend").filter(|backend| !backend.is_null());
     if rules.is_empty() && default.is_none() {
-        let spec = object.get("spec").unwrap_or(&Value::Null);
+        let spec = &object["spec"];
         problems.invalid("spec", spec, "either `defaultBackend` or `rules` must be specified");
     }
     if let Some(default) = default {
@@ -39,7 +39,7 @@ pub(crate) fn ingress(object: &Value, problems: &mut Problems) {
             if !free && !given.starts_with('/') {
                 problems.invalid(&format!("{at}.path"), &given.into(), "must be an absolute path");
             }
-            backend(&format!("{at}.backend"), path.get("backend").unwrap_or(&Value::Null), problems);
+            backend(&format!("{at}.backend"), &path["backend"], problems);
         }
     }
     for (i, tls) in items(object, "/spec/tls").iter().enumerate() {

@@ -60,7 +60,7 @@ fn exit_codes(at: &str, codes: &Value, containers: &BTreeSet<&str>, problems: &m
         problems.invalid(&format!("{at}.containerName"), &container.into(), why);
     }
     let (field, values) = (format!("{at}.values"), items(codes, "/values"));
-    let given = codes.get("values").unwrap_or(&Value::Null);
+    let given = &codes["values"];
     if values.is_empty() {
         problems.invalid(&field, given, "at least one value is required");
     }
@@ -83,8 +83,7 @@ fn exit_codes(at: &str, codes: &Value, containers: &BTreeSet<&str>, problems: &m
 pub(crate) fn success_policy(at: &str, spec: &Value, problems: &mut Problems) {
     let field = format!("{at}.successPolicy");
     if text(spec, "/completionMode") != "Indexed" {
-        let policy = spec.get("successPolicy").unwrap_or(&Value::Null);
-        return problems.invalid(&field, policy, "requires indexed completion mode");
+        return problems.invalid(&field, &spec["successPolicy"], "requires indexed completion mode");
     }
     // That an Indexed Job has to say them is told of it anyway.
     let Some(completions) = int(spec, "/completions") else { return };
@@ -108,8 +107,7 @@ fn success_rule(at: &str, rule: &Value, completions: i64, problems: &mut Problem
     let named = indexes.map(|indexes| {
         let field = format!("{at}.succeededIndexes");
         if indexes.len() > SUCCEEDED_INDEXES_BYTES {
-            let message = format!("Too long: may not be more than {SUCCEEDED_INDEXES_BYTES} bytes");
-            problems.add("FieldValueTooLong", &field, message);
+            problems.too_long(&field, SUCCEEDED_INDEXES_BYTES);
         }
         count_indexes(indexes, completions).unwrap_or_else(|why| {
             problems.invalid(&field, &indexes.into(), &format!("error parsing succeededIndexes: {why}"));

@@ -49,11 +49,7 @@ pub(super) fn annotations(field: &str, object: &Value, pointer: &str, problems: 
         bytes += key.len() + value.len();
     }
     if bytes > ANNOTATION_BYTES {
-        problems.add(
-            "FieldValueTooLong",
-            field,
-            format!("Too long: may not be more than {ANNOTATION_BYTES} bytes"),
-        );
+        problems.too_long(field, ANNOTATION_BYTES);
     }
 }
 

@@ -163,7 +163,7 @@ pub(crate) fn resource_quota(object: &Value, problems: &mut Problems) {
             problems.required(&format!("{at}.values"), why);
         } else if !lists && !items(one, "/values").is_empty() {
             let why = "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector";
-            problems.invalid(&format!("{at}.values"), one.get("values").unwrap_or(&Value::Null), why);
+            problems.invalid(&format!("{at}.values"), &one["values"], why);
         }
     }
 }
@@ -193,20 +193,15 @@ pub(crate) fn resource_quota_update(new: &Value, old: &Value, problems: &mut Pro
 }
 
 pub(crate) fn disruption_budget(object: &Value, problems: &mut Problems) {
-    let spec = object.get("spec").unwrap_or(&Value::Null);
+    let spec = &object["spec"];
     if is_set(spec, "/minAvailable") && is_set(spec, "/maxUnavailable") {
         problems.invalid("spec", spec, "minAvailable and maxUnavailable cannot be both set");
     }
     for field in ["minAvailable", "maxUnavailable"] {
         workload::share("spec", spec, field, problems);
     }
-    if let Some(selector) = spec.get("selector").filter(|selector| !selector.is_null()) {
-        metadata::label_selector("spec.selector", selector, problems);
-    }
-    if is_set(spec, "/unhealthyPodEvictionPolicy") {
-        let policy = text(spec, "/unhealthyPodEvictionPolicy");
-        problems.one_of("spec.unhealthyPodEvictionPolicy", policy, &["AlwaysAllow", "IfHealthyBudget"]);
-    }
+    metadata::label_selector("spec.selector", &spec["selector"], problems);
+    problems.optional_one_of("spec", spec, "unhealthyPodEvictionPolicy", &["AlwaysAllow", "IfHealthyBudget"]);
 }
 
 /// The counts of a budget that are always written.

@@ -35,9 +35,7 @@ pub(crate) fn service(object: &Value, problems: &mut Problems) {
             problems.required(&format!("{field}.name"), "");
         } else if !name.is_empty() {
             problems.form(&format!("{field}.name"), name, names::label);
-            if !seen_names.insert(name) {
-                problems.duplicate(&format!("{field}.name"), name);
-            }
+            problems.unique(&format!("{field}.name"), name, &mut seen_names);
         }
         let number = int(port, "/port").unwrap_or(0);
         super::pod::port_number(&format!("{field}.port"), number, problems);
@@ -59,16 +57,10 @@ pub(crate) fn service(object: &Value, problems: &mut Problems) {
 
 /// Where traffic comes in, and to which endpoints it goes.
 fn traffic(spec: &Value, problems: &mut Problems) {
-    for (name, supported) in [
-        ("sessionAffinity", &["ClientIP", "None"][..]),
-        ("externalTrafficPolicy", &["Cluster", "Local"]),
-        ("internalTrafficPolicy", &["Cluster", "Local"]),
-        ("trafficDistribution", &["PreferClose"]),
-    ] {
-        if let Some(given) = spec[name].as_str() {
-            problems.one_of(&format!("spec.{name}"), given, supported);
-        }
-    }
+    problems.optional_one_of("spec", spec, "sessionAffinity", &["ClientIP", "None"]);
+    problems.optional_one_of("spec", spec, "externalTrafficPolicy", &["Cluster", "Local"]);
+    problems.optional_one_of("spec", spec, "internalTrafficPolicy", &["Cluster", "Local"]);
+    problems.optional_one_of("spec", spec, "trafficDistribution", &["PreferClose"]);
     if let Some(policy) = spec.get("externalTrafficPolicy").filter(|_| !is_external(spec)) {
         let why = "may only be set for externally-accessible services";
         problems.invalid("spec.externalTrafficPolicy", policy, why);

@@ -119,7 +119,7 @@ pub(super) fn claim_template(field: &str, template: &Value, problems: &mut Probl
 fn data_source(spec: &Value, problems: &mut Problems) {
     let Some(source) = spec.get("dataSourceRef") else { return };
     let at = "spec.dataSourceRef";
-    problems.mandatory(at, source, "name", |_| Ok(()));
+    problems.present(at, source, "name");
     problems.mandatory(at, source, "kind", |kind| match text(source, "/apiGroup") {
         "" if kind != "PersistentVolumeClaim" => {
             Err("must be 'PersistentVolumeClaim' when referencing the default apiGroup".into())
@@ -193,9 +193,7 @@ pub(crate) fn runtime_class(object: &Value, problems: &mut Problems) {
         "" => problems.required("handler", ""),
         handler => problems.form("handler", handler, names::label),
     }
-    if is_set(object, "/scheduling/nodeSelector") {
-        metadata::labels("scheduling.nodeSelector", object, "/scheduling/nodeSelector", problems);
-    }
+    metadata::labels("scheduling.nodeSelector", object, "/scheduling/nodeSelector", problems);
 }
 
 pub(crate) fn runtime_class_update(new: &Value, old: &Value, problems: &mut Problems) {
@@ -233,9 +231,7 @@ pub(crate) fn node(object: &Value, problems: &mut Problems) {
         if !seen.insert(text(driver, "/name")) {
             problems.duplicate(&format!("{at}.name"), text(driver, "/name"));
         }
-        if text(driver, "/nodeID").is_empty() {
-            problems.required(&format!("{at}.nodeID"), "");
-        }
+        problems.present(&at, driver, "nodeID");
         problems.not_negative(&format!("{at}.allocatable.count"), driver.pointer("/allocatable/count"));
     }
 }
@@ -268,8 +264,7 @@ pub(crate) fn attachment_update(new: &Value, old: &Value, problems: &mut Problem
 }
 
 pub(crate) fn capacity(object: &Value, problems: &mut Problems) {
-    let topology = object.get("nodeTopology").unwrap_or(&Value::Null);
-    metadata::label_selector("nodeTopology", topology, problems);
+    metadata::label_selector("nodeTopology", &object["nodeTopology"], problems);
     problems.form("storageClassName", text(object, "/storageClassName"), names::subdomain);
     for field in ["capacity", "maximumVolumeSize"] {
         if let Some(amount) = object.get(field).filter(|amount| !amount.is_null()) {

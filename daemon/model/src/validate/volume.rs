@@ -18,14 +18,8 @@ pub(super) fn check<'a>(field: &str, spec: &'a Value, problems: &mut Problems) -
     let mut names_seen = BTreeSet::new();
     for (i, volume) in items(spec, "/volumes").iter().enumerate() {
         let field = format!("{field}[{i}]");
-        let name = text(volume, "/name");
-        match name {
-            "" => problems.required(&format!("{field}.name"), ""),
-            name => problems.form(&format!("{field}.name"), name, names::label),
-        }
-        if !name.is_empty() && !names_seen.insert(name) {
-            problems.duplicate(&format!("{field}.name"), name);
-        }
+        problems.mandatory(&field, volume, "name", names::label);
+        problems.unique(&format!("{field}.name"), text(volume, "/name"), &mut names_seen);
         let sources = volume.as_object().into_iter().flatten();
         let sources = sources.filter(|(key, source)| *key != "name" && !source.is_null());
         for (surplus, _) in sources.skip(1) {
@@ -115,9 +109,7 @@ fn told(field: &str, item: &Value, problems: &mut Problems) {
         }
         (None, Some(reference)) => {
             let field = format!("{field}.resourceFieldRef");
-            if text(reference, "/containerName").is_empty() {
-                problems.required(&format!("{field}.containerName"), "");
-            }
+            problems.present(&field, reference, "containerName");
             downward::resource(&field, reference, problems);
         }
         (None, None) => problems.required(field, "one of fieldRef and resourceFieldRef is required"),

@@ -113,12 +113,8 @@ pub(crate) fn daemon_set(object: &Value, problems: &mut Problems) {
             problems.required(&format!("{at}.maxUnavailable"), "cannot be 0 when maxSurge is 0");
         }
         (Some(unavailable), Some(surge)) if unavailable > 0 && surge > 0 => {
-            let given = rolling.get("maxSurge").unwrap_or(&Value::Null);
-            problems.invalid(
-                &format!("{at}.maxSurge"),
-                given,
-                "may not be set when maxUnavailable is non-zero",
-            );
+            let why = "may not be set when maxUnavailable is non-zero";
+            problems.invalid(&format!("{at}.maxSurge"), &rolling["maxSurge"], why);
         }
         _ => {}
     }
@@ -287,9 +283,8 @@ fn job_spec(at: &str, object: &Value, pointer: &str, problems: &mut Problems) {
             Some(_) => {}
         }
     } else if is_set(spec, "/backoffLimitPerIndex") {
-        let limit = spec.get("backoffLimitPerIndex").unwrap_or(&Value::Null);
         let why = "requires indexed completion mode";
-        problems.invalid(&format!("{at}.backoffLimitPerIndex"), limit, why);
+        problems.invalid(&format!("{at}.backoffLimitPerIndex"), &spec["backoffLimitPerIndex"], why);
     }
     if let Some(most) = int(spec, "/maxFailedIndexes") {
         if !is_set(spec, "/backoffLimitPerIndex") {

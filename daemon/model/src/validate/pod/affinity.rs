@@ -21,8 +21,7 @@ pub(super) fn check(field: &str, spec: &Value, problems: &mut Problems) {
         for (i, request) in items(affinity, &format!("/{kind}/{PREFERRED}")).iter().enumerate() {
             let field = format!("{field}.{PREFERRED}[{i}]");
             weight(&field, request, problems);
-            let wanted = request.get("podAffinityTerm").unwrap_or(&Value::Null);
-            term(&format!("{field}.podAffinityTerm"), wanted, problems);
+            term(&format!("{field}.podAffinityTerm"), &request["podAffinityTerm"], problems);
         }
     }
 }
@@ -34,11 +33,7 @@ fn of_nodes(field: &str, affinity: &Value, problems: &mut Problems) {
     for (i, request) in items(affinity, &format!("/{PREFERRED}")).iter().enumerate() {
         let field = format!("{field}.{PREFERRED}[{i}]");
         weight(&field, request, problems);
-        node_term(
-            &format!("{field}.preference"),
-            request.get("preference").unwrap_or(&Value::Null),
-            problems,
-        );
+        node_term(&format!("{field}.preference"), &request["preference"], problems);
     }
 }
 

@@ -31,12 +31,9 @@ pub(super) fn all(at: &str, spec: &Value, volumes: &Volumes<'_>, problems: &mut 
         common(&field, one, volumes, &mut seen, problems);
         // They run one after the other.
         ports::of_host(&field, one, &mut BTreeSet::new(), problems);
-        let policy = text(one, "/restartPolicy");
-        if is_set(one, "/restartPolicy") {
-            problems.one_of(&format!("{field}.restartPolicy"), policy, &["Always"]);
-        }
+        problems.optional_one_of(&field, one, "restartPolicy", &["Always"]);
         // Sidecars go on beside the others.
-        match policy {
+        match text(one, "/restartPolicy") {
             "Always" => handler::check(&field, one, grace, problems),
             _ => handler::forbid(&field, one, problems),
         }
@@ -57,15 +54,8 @@ fn common<'a>(
     seen: &mut BTreeSet<&'a str>,
     problems: &mut Problems,
 ) {
-    match text(one, "/name") {
-        "" => problems.required(&format!("{field}.name"), ""),
-        name => {
-            problems.form(&format!("{field}.name"), name, names::label);
-            if !seen.insert(name) {
-                problems.duplicate(&format!("{field}.name"), name);
-            }
-        }
-    }
+    problems.mandatory(field, one, "name", names::label);
+    problems.unique(&format!("{field}.name"), text(one, "/name"), seen);
     match text(one, "/image") {
         "" => problems.required(&format!("{field}.image"), ""),
         image if image.trim() != image => problems.invalid(

@@ -51,7 +51,6 @@ pub(super) fn check(at: &str, spec: &Value, problems: &mut Problems) {
 
 fn address(field: &str, given: &str, problems: &mut Problems) {
     if given.parse::<IpAddr>().is_err() {
-        let why = address::NO_IP;
-        problems.invalid(field, &given.into(), why);
+        problems.invalid(field, &given.into(), address::NO_IP);
     }
 }

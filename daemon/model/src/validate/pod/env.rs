@@ -9,10 +9,7 @@ const TOO_MANY: &str = "may not have more than one field specified at a time";
 pub(super) fn check(field: &str, container: &Value, problems: &mut Problems) {
     for (i, variable) in items(container, "/env").iter().enumerate() {
         let field = format!("{field}.env[{i}]");
-        match text(variable, "/name") {
-            "" => problems.required(&format!("{field}.name"), ""),
-            name => problems.form(&format!("{field}.name"), name, names::env_name),
-        }
+        problems.mandatory(&field, variable, "name", names::env_name);
         if let Some(source) = variable.get("valueFrom").filter(|source| !source.is_null()) {
             value_from(&format!("{field}.valueFrom"), source, !text(variable, "/value").is_empty(), problems);
         }
@@ -26,10 +23,7 @@ pub(super) fn check(field: &str, container: &Value, problems: &mut Problems) {
         let sources =
             ["configMapRef", "secretRef"].into_iter().filter(|source| is_set(from, &format!("/{source}")));
         for source in sources.clone() {
-            match text(from, &format!("/{source}/name")) {
-                "" => problems.required(&format!("{field}.{source}.name"), ""),
-                name => problems.form(&format!("{field}.{source}.name"), name, names::subdomain),
-            }
+            problems.mandatory(&format!("{field}.{source}"), &from[source], "name", names::subdomain);
         }
         match sources.count() {
             0 => problems.invalid(&field, &"".into(), "must specify one of: `configMapRef` or `secretRef`"),
@@ -50,10 +44,7 @@ fn value_from(field: &str, source: &Value, has_value: bool, problems: &mut Probl
     for name in ["configMapKeyRef", "secretKeyRef"] {
         let Some(reference) = given(name) else { continue };
         problems.form(&format!("{field}.{name}.name"), text(reference, "/name"), names::subdomain);
-        match text(reference, "/key") {
-            "" => problems.required(&format!("{field}.{name}.key"), ""),
-            key => problems.form(&format!("{field}.{name}.key"), key, names::data_key),
-        }
+        problems.mandatory(&format!("{field}.{name}"), reference, "key", names::data_key);
     }
     let sources = ["fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef"];
     let why = match sources.into_iter().filter(|name| given(name).is_some()).count() {

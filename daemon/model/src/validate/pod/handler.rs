@@ -38,7 +38,7 @@ fn probe(field: &str, name: &str, probe: &Value, problems: &mut Problems) {
     for number in numbers {
         problems.not_negative(&format!("{field}.{number}"), probe.get(number));
     }
-    let successes = probe.get("successThreshold").unwrap_or(&Value::Null);
+    let successes = &probe["successThreshold"];
     if name != "readinessProbe" && successes.as_i64().is_some_and(|number| number != 1) {
         problems.invalid(&format!("{field}.successThreshold"), successes, "must be 1");
     }
@@ -60,7 +60,7 @@ fn handler(field: &str, given: &Value, grace: Option<i64>, problems: &mut Proble
     set.for_each(|other| {
         problems.forbidden(&format!("{field}.{other}"), "may not specify more than 1 handler type");
     });
-    let (field, action) = (format!("{field}.{first}"), given.get(first).unwrap_or(&Value::Null));
+    let (field, action) = (format!("{field}.{first}"), &given[first]);
     match first {
         "exec" if items(action, "/command").is_empty() => problems.required(&format!("{field}.command"), ""),
         "exec" => {}

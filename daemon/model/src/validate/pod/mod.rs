@@ -24,7 +24,7 @@ use serde_json::Value;
 
 /// Validates a Pod's spec.
 pub fn pod(object: &Value, problems: &mut Problems) {
-    spec("spec", object.get("spec").unwrap_or(&Value::Null), problems);
+    spec("spec", &object["spec"], problems);
     let policy = text(object, "/spec/restartPolicy");
     problems.one_of("spec.restartPolicy", policy, &["Always", "OnFailure", "Never"]);
 }
@@ -69,10 +69,7 @@ pub(super) fn spec(at: &str, spec: &Value, problems: &mut Problems) {
             problems.form(&format!("{at}.{host}"), name, names::label);
         }
     }
-    if is_set(spec, "/preemptionPolicy") {
-        let policies = ["PreemptLowerPriority", "Never"];
-        problems.one_of(&format!("{at}.preemptionPolicy"), text(spec, "/preemptionPolicy"), &policies);
-    }
+    problems.optional_one_of(at, spec, "preemptionPolicy", &["PreemptLowerPriority", "Never"]);
     if is_set(spec, "/os") {
         problems.one_of(&format!("{at}.os"), text(spec, "/os/name"), &["linux", "windows"]);
     }

@@ -30,9 +30,7 @@ pub(super) fn check(field: &str, container: &Value, volumes: &Volumes<'_>, probl
     for (i, device) in items(container, "/volumeDevices").iter().enumerate() {
         let field = format!("{field}.volumeDevices[{i}]");
         known(&field, device, volumes, problems);
-        if text(device, "/devicePath").is_empty() {
-            problems.required(&format!("{field}.devicePath"), "");
-        }
+        problems.present(&field, device, "devicePath");
     }
 }
 

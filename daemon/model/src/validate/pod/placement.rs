@@ -85,10 +85,7 @@ fn spread(field: &str, constraint: &Value, problems: &mut Problems) {
         }
     }
     for policy in ["nodeAffinityPolicy", "nodeTaintsPolicy"] {
-        if is_set(constraint, &format!("/{policy}")) {
-            let given = text(constraint, &format!("/{policy}"));
-            problems.one_of(&format!("{field}.{policy}"), given, &["Honor", "Ignore"]);
-        }
+        problems.optional_one_of(field, constraint, policy, &["Honor", "Ignore"]);
     }
     selected(field, constraint, "matchLabelKeys", problems);
     if let Some(selector) = constraint.get("labelSelector").filter(|selector| !selector.is_null()) {

@@ -27,9 +27,7 @@ pub(super) fn check(field: &str, container: &Value, problems: &mut Problems) {
         let name = text(port, "/name");
         if !name.is_empty() {
             problems.form(&format!("{field}.name"), name, names::port_name);
-            if !seen.insert(name) {
-                problems.duplicate(&format!("{field}.name"), name);
-            }
+            problems.unique(&format!("{field}.name"), name, &mut seen);
         }
         match int(port, "/containerPort").unwrap_or(0) {
             0 => problems.required(&format!("{field}.containerPort"), ""),

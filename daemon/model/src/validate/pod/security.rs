@@ -16,14 +16,8 @@ pub(super) fn of_pod(at: &str, spec: &Value, problems: &mut Problems) {
     for (i, group) in items(context, "/supplementalGroups").iter().enumerate() {
         id(&format!("{field}.supplementalGroups[{i}]"), Some(group), problems);
     }
-    for (name, values) in [
-        ("fsGroupChangePolicy", ["Always", "OnRootMismatch"]),
-        ("supplementalGroupsPolicy", ["Merge", "Strict"]),
-    ] {
-        if is_set(context, &format!("/{name}")) {
-            problems.one_of(&format!("{field}.{name}"), text(context, &format!("/{name}")), &values);
-        }
-    }
+    problems.optional_one_of(&field, context, "fsGroupChangePolicy", &["Always", "OnRootMismatch"]);
+    problems.optional_one_of(&field, context, "supplementalGroupsPolicy", &["Merge", "Strict"]);
     if flag(spec, "/shareProcessNamespace") && flag(spec, "/hostPID") {
         let why = "ShareProcessNamespace and HostPID cannot both be enabled";
         problems.invalid(&format!("{field}.shareProcessNamespace"), &true.into(), why);
@@ -43,9 +37,7 @@ pub(super) fn of_container(field: &str, container: &Value, problems: &mut Proble
     let Some(context) = container.get("securityContext").filter(|context| !context.is_null()) else { return };
     let field = format!("{field}.securityContext");
     of_all(&field, context, problems);
-    if is_set(context, "/procMount") {
-        problems.one_of(&format!("{field}.procMount"), text(context, "/procMount"), &["Default", "Unmasked"]);
-    }
+    problems.optional_one_of(&field, context, "procMount", &["Default", "Unmasked"]);
     if context.get("allowPrivilegeEscalation") == Some(&Value::Bool(false)) {
         let is_admin = items(context, "/capabilities/add").iter().any(|name| name == "CAP_SYS_ADMIN");
         for (given, what) in [
