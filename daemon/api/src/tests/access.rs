@@ -358,7 +358,7 @@ async fn the_list_of_revoked_tokens_is_not_deleted() {
     let list = json!({"metadata": {"name": "gaggle-revoked-users"}, "data": {"ann.1": "{}"}});
     assert_eq!(server.post(config_maps, &list).await.code, 201);
     for path in [format!("{config_maps}/gaggle-revoked-users"), config_maps.to_owned()] {
-        let refused = server.call("DELETE", &path, "", Body::empty()).await;
+        let refused = server.delete(&path).await;
         assert_eq!(refused.code, 403, "{path}: {}", refused.json());
     }
     assert_eq!(server.get(&format!("{config_maps}/gaggle-revoked-users")).await.code, 200);

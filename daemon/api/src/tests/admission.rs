@@ -94,7 +94,7 @@ async fn without_a_quorum_no_budget_is_passed_over() {
     assert_eq!((refused.code, refused.retry_after), (503, true));
     assert!(server.documents.kept.lock().unwrap().is_empty());
     server.quorum.send(true).unwrap();
-    assert_eq!(server.call("DELETE", &format!("{BUDGETS}/{}", key.name), "", String::new()).await.code, 200);
+    assert_eq!(server.delete(&format!("{BUDGETS}/{}", key.name)).await.code, 200);
     server.quorum.send(false).unwrap();
     assert_eq!(evict(&server, "web").await.code, 201, "nobody relies on it");
     assert_eq!(server.documents.kept.lock().unwrap().len(), 1);
@@ -116,7 +116,7 @@ async fn what_grows_is_charged() {
     assert_eq!(server.post(services, &service).await.code, 201);
     let refused = server.merge(&format!("{services}/web"), &json!({"spec": {"type": "NodePort"}})).await;
     assert_eq!(refused.code, 403);
-    let message = refused.json()["message"].as_str().unwrap().to_owned();
+    let message = refused.message();
     assert!(message.contains("exceeded quota: q, requested: services.nodeports=1"), "{message}");
     let used =
         server.get("/api/v1/namespaces/default/resourcequotas/q").await.json()["status"]["used"].clone();
@@ -136,7 +136,7 @@ async fn a_second_default_class_is_refused() {
         server.merge(&format!("{classes}/two"), &json!({"globalDefault": true})).await,
     ] {
         assert_eq!(answer.code, 403);
-        let message = answer.json()["message"].as_str().unwrap().to_owned();
+        let message = answer.message();
         assert!(message.contains("PriorityClass one is already marked as default."), "{message}");
     }
 }

@@ -65,7 +65,7 @@ async fn who_writes_it_back_unchanged_changes_nothing() {
         &format!("{SERVICES}/v1.apps"),
     ] {
         let read = server.get(path).await.json();
-        let written = server.call("PUT", path, "application/json", read.to_string()).await;
+        let written = server.put(path, &read).await;
         assert_eq!(written.code, 200, "{path}: {}", written.json());
         let written = written.json();
         for part in ["spec", "status", "subsets", "endpoints", "ports"] {

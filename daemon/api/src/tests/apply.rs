@@ -129,7 +129,7 @@ async fn what_cannot_be_applied_is_refused_with_the_field() {
     assert_eq!((refused.code, refused.json()["message"].clone()), (400, json!(expected)));
     let nobody = apply(&server, "web", "force=false", &web(json!({}))).await;
     assert_eq!(nobody.code, 422);
-    assert!(nobody.json()["message"].as_str().unwrap().contains("fieldManager: Required value"));
+    assert!(nobody.message().contains("fieldManager: Required value"));
     let long = format!("fieldManager={}", "x".repeat(129));
     assert_eq!(apply(&server, "web", &long, &web(json!({}))).await.code, 422);
     let mut managed = web(json!({}));

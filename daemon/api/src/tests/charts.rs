@@ -142,7 +142,7 @@ async fn a_webhook_or_policy_that_kubernetes_would_not_take_is_refused_in_its_wo
     let refusal = async |path: &str, object: Value| {
         let answer = server.post(path, &object).await;
         assert_eq!(answer.code, 422, "{}", answer.json());
-        answer.json()["message"].as_str().unwrap().to_owned()
+        answer.message()
     };
     let hook = json!({"name": "check", "clientConfig": {"url": "http://x/y?z"}, "timeoutSeconds": 31,
         "rules": [{"apiGroups": ["*", "apps"], "apiVersions": ["v1"], "operations": ["READ"]}]});
@@ -211,7 +211,7 @@ async fn who_asks_for_a_certificate_is_noted_and_others_approve_and_sign() {
     let refused = as_ann("PUT", &format!("{one}/approval"), &approved).await;
     assert_eq!(refused.code, 403);
     let why = format!("user not permitted to approve requests with signerName {SIGNER:?}");
-    assert!(refused.json()["message"].as_str().unwrap().ends_with(&why), "{}", refused.json());
+    assert!(refused.message().ends_with(&why), "{}", refused.json());
     let same = as_ann("PUT", &one, &approved).await.json();
     assert_eq!((&same["spec"], &same["status"]), (&made["spec"], &made["status"]), "only answers change it");
 
@@ -220,9 +220,9 @@ async fn who_asks_for_a_certificate_is_noted_and_others_approve_and_sign() {
     assert!(said.out.contains("certificatesigningrequest.certificates.k8s.io/a approved"), "{}", said.err);
     let mut both = server.get(&one).await.json();
     both["status"]["conditions"].as_array_mut().unwrap().push(json!({"type": "Denied", "status": "True"}));
-    let denied = server.call("PUT", &format!("{one}/approval"), "application/json", both.to_string()).await;
+    let denied = server.put(&format!("{one}/approval"), &both).await;
     let why = "Approved and Denied conditions are mutually exclusive";
-    assert!(denied.json()["message"].as_str().unwrap().ends_with(why), "{}", denied.json());
+    assert!(denied.message().ends_with(why), "{}", denied.json());
     let sign = |certificate: &str| json!({"status": {"certificate": certificate}}).to_string();
     let merge = "application/merge-patch+json";
     let signed = server.call("PATCH", &format!("{one}/status"), merge, sign("Zm9v")).await.json();

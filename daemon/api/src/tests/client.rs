@@ -115,6 +115,14 @@ impl Server {
         self.call("POST", path, "application/json", object.to_string()).await
     }
 
+    pub(super) async fn put(&self, path: &str, object: &Value) -> Answer {
+        self.call("PUT", path, "application/json", object.to_string()).await
+    }
+
+    pub(super) async fn delete(&self, path: &str) -> Answer {
+        self.call("DELETE", path, "", Body::empty()).await
+    }
+
     /// Sends a JSON merge patch.
     pub(super) async fn merge(&self, path: &str, patch: &Value) -> Answer {
         self.call("PATCH", path, "application/merge-patch+json", patch.to_string()).await

@@ -111,7 +111,7 @@ async fn objects_of_a_defined_kind_are_made_read_changed_watched_and_deleted() {
     assert!(refused.code == 422 && refused.message().contains("must be specified for an update"));
     let strategic = server.call("PATCH", &one, "application/strategic-merge-patch+json", "{}").await;
     assert_eq!(strategic.code, 415);
-    assert_eq!(server.call("DELETE", &one, "", "").await.code, 200);
+    assert_eq!(server.delete(&one).await.code, 200);
     assert_eq!(server.get(&one).await.code, 404);
 }
 
@@ -194,50 +194,38 @@ async fn lists_with_keys_are_shared_by_who_applies() {
 async fn a_definition_that_cannot_be_served_is_refused_with_the_field() {
     let server = Server::start().await;
     server.play_definitions();
-    let refused = async |change: &dyn Fn(&mut Value)| {
+    let refused = async |change: &dyn Fn(&mut Value), why: &str| {
         let mut wrong = definition();
         change(&mut wrong);
         let answer = server.post(DEFINITIONS, &wrong).await;
         assert_eq!(answer.code, 422, "{}", answer.json());
-        answer.message()
+        assert!(answer.message().contains(why), "{}", answer.message());
     };
-    let said = refused(&|one: &mut Value| one["metadata"]["name"] = json!("tabs.stable.example.com")).await;
-    assert!(said.contains("metadata.name: Invalid value: \"tabs.stable.example.com\": must be spec.names.plural+\".\"+spec.group"), "{said}");
-    let said = refused(&|one: &mut Value| {
-        one["spec"]["group"] = json!("apps");
-        one["metadata"]["name"] = json!("crontabs.apps");
-    })
-    .await;
-    assert!(
-        said.contains("spec.group: Invalid value: \"apps\": should be a domain with at least one dot"),
-        "{said}"
-    );
-    let said = refused(&|one: &mut Value| {
-        one["spec"]["group"] = json!("x.k8s.io");
-        one["metadata"]["name"] = json!("crontabs.x.k8s.io");
-    })
-    .await;
-    assert!(said.contains("protected groups must have approval annotation"), "{said}");
-    let said = refused(&|one: &mut Value| one["spec"]["versions"][0]["storage"] = json!(false)).await;
-    assert!(said.contains("must have exactly one version marked as storage version"), "{said}");
-    let said = refused(&|one: &mut Value| {
-        drop(one["spec"]["versions"][0].as_object_mut().unwrap().remove("schema"))
-    })
-    .await;
-    assert!(
-        said.contains("spec.versions[0].schema.openAPIV3Schema: Required value: schemas are required"),
-        "{said}"
-    );
-    let said = refused(&|one: &mut Value| one["spec"]["conversion"] = json!({"strategy": "Webhook"})).await;
-    assert!(said.contains("spec.conversion.strategy: Unsupported value: \"Webhook\""), "{said}");
-    let said = refused(&|one: &mut Value| {
+    let why = "metadata.name: Invalid value: \"tabs.stable.example.com\": must be spec.names.plural+\".\"+spec.group";
+    refused(&|one: &mut Value| one["metadata"]["name"] = json!("tabs.stable.example.com"), why).await;
+    for (group, why) in [
+        ("apps", "spec.group: Invalid value: \"apps\": should be a domain with at least one dot"),
+        ("x.k8s.io", "protected groups must have approval annotation"),
+    ] {
+        let regroup = |one: &mut Value| {
+            one["spec"]["group"] = json!(group);
+            one["metadata"]["name"] = json!(format!("crontabs.{group}"));
+        };
+        refused(&regroup, why).await;
+    }
+    let why = "must have exactly one version marked as storage version";
+    refused(&|one: &mut Value| one["spec"]["versions"][0]["storage"] = json!(false), why).await;
+    let no_schema =
+        |one: &mut Value| drop(one["spec"]["versions"][0].as_object_mut().unwrap().remove("schema"));
+    refused(&no_schema, "spec.versions[0].schema.openAPIV3Schema: Required value: schemas are required")
+        .await;
+    let why = "spec.conversion.strategy: Unsupported value: \"Webhook\"";
+    refused(&|one: &mut Value| one["spec"]["conversion"] = json!({"strategy": "Webhook"}), why).await;
+    let outside_spec = |one: &mut Value| {
         one["spec"]["versions"][0]["subresources"]["scale"]["specReplicasPath"] = json!(".replicas");
-    })
-    .await;
-    assert!(
-        said.contains("specReplicasPath: Invalid value: \".replicas\": should be a json path under .spec"),
-        "{said}"
-    );
+    };
+    let why = "specReplicasPath: Invalid value: \".replicas\": should be a json path under .spec";
+    refused(&outside_spec, why).await;
 
     let mut with_rules = definition();
     with_rules["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["x-kubernetes-validations"] =
@@ -247,12 +235,8 @@ async fn a_definition_that_cannot_be_served_is_refused_with_the_field() {
     assert!(made.warnings.iter().any(|warning| warning.contains("not evaluated")), "{:?}", made.warnings);
     established(&server, "crontabs.stable.example.com").await;
     let path = format!("{DEFINITIONS}/crontabs.stable.example.com");
-    let moved = server.merge(&path, &json!({"spec": {"scope": "Cluster"}})).await;
-    assert!(
-        moved.message().contains("spec.scope: Invalid value: \"Cluster\": field is immutable"),
-        "{}",
-        moved.message()
-    );
+    let said = server.merge(&path, &json!({"spec": {"scope": "Cluster"}})).await.message();
+    assert!(said.contains("spec.scope: Invalid value: \"Cluster\": field is immutable"), "{said}");
 }
 
 #[tokio::test]
@@ -313,7 +297,7 @@ async fn a_definition_takes_its_objects_along() {
     held["metadata"]["finalizers"] = json!(["example.com/hold"]);
     server.post(CRONTABS, &held).await;
     let path = format!("{DEFINITIONS}/crontabs.stable.example.com");
-    assert_eq!(server.call("DELETE", &path, "", "").await.code, 200);
+    assert_eq!(server.delete(&path).await.code, 200);
     let refused = server.post(CRONTABS, &crontab("c", &json!({"cronSpec": "* * * * *"}))).await;
     assert_eq!(refused.message(), "create not allowed while custom resource definition is terminating");
     let free = json!({"metadata": {"finalizers": null}});

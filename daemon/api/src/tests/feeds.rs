@@ -53,7 +53,7 @@ async fn a_browser_watches_event_by_event() {
     };
     assert_eq!(event().await, ("ADDED".to_owned(), json!("a")));
     assert_eq!(event().await, ("ADDED".to_owned(), json!("b")));
-    server.call("DELETE", &format!("{CONFIG_MAPS}/a"), "", "").await;
+    server.delete(&format!("{CONFIG_MAPS}/a")).await;
     assert_eq!(event().await, ("DELETED".to_owned(), json!("a")));
     socket.close(None).await.unwrap();
     while next(&mut socket).await.is_some() {}

@@ -51,7 +51,7 @@ async fn pages_of_a_list_are_of_one_revision() {
     let first = server.get(&format!("{CONFIG_MAPS}?limit=2")).await.json();
     assert_eq!(first["metadata"]["remainingItemCount"], 2);
     // Between two pages one object goes and another comes: the second page must not show it.
-    server.call("DELETE", &format!("{CONFIG_MAPS}/c"), "", Body::empty()).await;
+    server.delete(&format!("{CONFIG_MAPS}/c")).await;
     server.config_map("e", json!({"color": "red"})).await;
     let token = first["metadata"]["continue"].as_str().unwrap();
     let second = server.get(&format!("{CONFIG_MAPS}?limit=5&continue={token}")).await.json();
@@ -131,7 +131,7 @@ async fn a_watch_tells_what_enters_and_leaves_its_selector() {
         let patch = json!({"metadata": {"labels": {"color": color}}, "data": {"n": color}});
         server.merge(&format!("{CONFIG_MAPS}/a"), &patch).await;
     }
-    server.call("DELETE", &format!("{CONFIG_MAPS}/a"), "", Body::empty()).await;
+    server.delete(&format!("{CONFIG_MAPS}/a")).await;
     let path = format!(
         "{CONFIG_MAPS}?watch=true&resourceVersion={begin}&labelSelector=color%3Dred&timeoutSeconds=1&allowWatchBookmarks=true"
     );
@@ -162,7 +162,7 @@ async fn a_watch_can_be_asked_for_by_its_path() {
     // A watch is what it is also to who decides whether somebody may.
     let refused =
         server.call_as(&token_of("ann"), "GET", "/api/v1/watch/configmaps", "", Body::empty()).await;
-    assert!(refused.json()["message"].as_str().unwrap().contains("cannot watch resource \"configmaps\""));
+    assert!(refused.message().contains("cannot watch resource \"configmaps\""));
 }
 
 #[tokio::test]
@@ -260,10 +260,7 @@ async fn bad_bodies_change_nothing_and_say_what_is_wrong() {
     assert_eq!(list["items"], json!([]));
     let elsewhere =
         server.post("/api/v1/namespaces/nowhere/configmaps", &json!({"metadata": {"name": "a"}})).await;
-    assert_eq!(
-        (elsewhere.code, elsewhere.json()["message"].clone()),
-        (404, json!("namespaces \"nowhere\" not found"))
-    );
+    assert_eq!((elsewhere.code, elsewhere.message().as_str()), (404, "namespaces \"nowhere\" not found"));
 }
 
 #[tokio::test]
@@ -278,7 +275,7 @@ async fn without_a_quorum_requests_are_kept_and_the_rest_is_refused() {
         "{:?}",
         answer.warnings
     );
-    let gone = server.call("DELETE", &format!("{CONFIG_MAPS}/before"), "", Body::empty()).await;
+    let gone = server.delete(&format!("{CONFIG_MAPS}/before")).await;
     assert_eq!(gone.code, 200);
     let kept = server.documents.kept.lock().unwrap().clone();
     let key = |name: &str| Key::new(Resource::fixed("configmaps"), "default", name);
@@ -329,7 +326,7 @@ async fn a_bound_pod_ends_gracefully_and_an_unbound_one_at_once() {
     server.post(pods, &pod("free", None)).await;
     server.post(pods, &pod("bound", Some("d1"))).await;
     let server = &server;
-    let delete = async |path: String| server.call("DELETE", &path, "", Body::empty()).await;
+    let delete = async |path: String| server.delete(&path).await;
     assert_eq!(delete(format!("{pods}/free")).await.json()["kind"], "Pod");
     assert_eq!(server.get(&format!("{pods}/free")).await.code, 404);
     let terminating = delete(format!("{pods}/bound")).await.json();
@@ -377,12 +374,12 @@ async fn finalizers_hold_an_object_until_they_are_gone() {
     let path = format!("{CONFIG_MAPS}/a");
     let wrong = json!({"preconditions": {"uid": "other"}}).to_string();
     assert_eq!(server.call("DELETE", &path, "application/json", wrong).await.code, 409);
-    let held = server.call("DELETE", &path, "", Body::empty()).await.json();
+    let held = server.delete(&path).await.json();
     assert!(held["metadata"]["deletionTimestamp"].is_string());
     let patch = json!({"metadata": {"finalizers": null}});
     assert_eq!(server.merge(&path, &patch).await.code, 200);
     assert_eq!(server.get(&path).await.code, 404);
-    let lasting = server.call("DELETE", "/api/v1/namespaces/default", "", Body::empty()).await;
+    let lasting = server.delete("/api/v1/namespaces/default").await;
     assert_eq!(lasting.code, 403);
 }
 

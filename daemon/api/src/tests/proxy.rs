@@ -95,15 +95,17 @@ pub(crate) mod web {
     }
 }
 
-fn put_pod(server: &Server, name: &str, ports: Value) {
+/// A server with the ready pod `web`.
+async fn server_with_pod(ports: Value) -> Server {
+    let server = Server::start().await;
     let value = json!({
         "apiVersion": "v1", "kind": "Pod",
-        "metadata": {"name": name, "namespace": "default", "uid": format!("uid-{name}"), "labels": {"app": name}},
+        "metadata": {"name": "web", "namespace": "default", "uid": "uid-web", "labels": {"app": "web"}},
         "spec": {"nodeName": "d1", "containers": [{"name": "main", "image": "i", "ports": ports}]},
         "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]},
     });
-    let key = Key::new(Resource::fixed("pods"), "default", name);
-    server.insert(key, value);
+    server.insert(Key::new(Resource::fixed("pods"), "default", "web"), value);
+    server
 }
 
 fn message(answer: &Answer) -> (u16, String) {
@@ -112,8 +114,7 @@ fn message(answer: &Answer) -> (u16, String) {
 
 #[tokio::test]
 async fn a_pods_server_is_asked_as_the_client_asks() {
-    let server = Server::start().await;
-    put_pod(&server, "web", json!([{"containerPort": WEB}]));
+    let server = server_with_pod(json!([{"containerPort": WEB}])).await;
     for method in ["GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"] {
         let path = format!("{HERE}/pods/web:{WEB}/proxy/a//b%2Fc?watch=1&d=%zz");
         let request = Request::builder()
@@ -139,8 +140,7 @@ async fn a_pods_server_is_asked_as_the_client_asks() {
 
 #[tokio::test]
 async fn answers_come_as_the_pod_gives_them_and_links_lead_back_to_it() {
-    let server = Server::start().await;
-    put_pod(&server, "web", json!([{"containerPort": WEB}]));
+    let server = server_with_pod(json!([{"containerPort": WEB}])).await;
     let own = format!("{HERE}/pods/web/proxy");
     // What people look at is indented only if it is the API's own.
     let spaced = server.get(&format!("{own}/spaced?pretty=true")).await;
@@ -158,8 +158,7 @@ async fn answers_come_as_the_pod_gives_them_and_links_lead_back_to_it() {
 
 #[tokio::test]
 async fn a_service_is_answered_for_by_a_pod_that_is_ready() {
-    let server = Server::start().await;
-    put_pod(&server, "web", json!([{"name": "ui", "containerPort": WEB}]));
+    let server = server_with_pod(json!([{"name": "ui", "containerPort": WEB}])).await;
     for (name, app) in [("web", "web"), ("empty", "nothing")] {
         let ports = json!([{"port": 80, "targetPort": "ui"}]);
         let service = json!({"metadata": {"name": name}, "spec": {"selector": {"app": app}, "ports": ports}});
@@ -188,8 +187,7 @@ async fn a_service_is_answered_for_by_a_pod_that_is_ready() {
 
 #[tokio::test]
 async fn what_passes_is_passed_on_as_it_comes() {
-    let server = Server::start().await;
-    put_pod(&server, "web", json!([{"containerPort": WEB}]));
+    let server = server_with_pod(json!([{"containerPort": WEB}])).await;
     let (pieces, body) = mpsc::channel::<Result<Bytes, std::io::Error>>(1);
     let request = Request::post(format!("{HERE}/pods/web/proxy/echo"))
         .header("host", "desk")
@@ -210,8 +208,7 @@ async fn what_passes_is_passed_on_as_it_comes() {
 /// As clients of search engines do: what a GET asks for stands in its body, whose length nobody knows beforehand.
 #[tokio::test]
 async fn a_get_that_has_a_body_keeps_it() {
-    let server = Server::start().await;
-    put_pod(&server, "web", json!([{"containerPort": WEB}]));
+    let server = server_with_pod(json!([{"containerPort": WEB}])).await;
     let request = Request::get(format!("{HERE}/pods/web/proxy/_search"))
         .header("host", "desk")
         .header("authorization", format!("Bearer {TOKEN}"))
@@ -223,8 +220,7 @@ async fn a_get_that_has_a_body_keeps_it() {
 
 #[tokio::test]
 async fn a_server_of_an_older_protocol_does_not_end_the_clients_connection() {
-    let server = Server::start().await;
-    put_pod(&server, "web", json!([{"containerPort": WEB}]));
+    let server = server_with_pod(json!([{"containerPort": WEB}])).await;
     let request = Request::get(format!("{HERE}/pods/web/proxy/old"))
         .header("host", "desk")
         .header("authorization", format!("Bearer {TOKEN}"));
@@ -234,8 +230,7 @@ async fn a_server_of_an_older_protocol_does_not_end_the_clients_connection() {
 
 #[tokio::test]
 async fn notebooks_get_their_websockets() {
-    let server = Server::start().await;
-    put_pod(&server, "web", json!([{"containerPort": WEB}]));
+    let server = server_with_pod(json!([{"containerPort": WEB}])).await;
     let mut socket = server.socket("web/proxy/socket", "chat").await.unwrap();
     for said in [&b"hello"[..], &[7; 100_000]] {
         send(&mut socket, said).await;
@@ -247,8 +242,7 @@ async fn notebooks_get_their_websockets() {
 
 #[tokio::test]
 async fn who_may_only_read_through_a_proxy_changes_nothing_through_it() {
-    let server = Server::start().await;
-    put_pod(&server, "web", json!([{"containerPort": WEB}]));
+    let server = server_with_pod(json!([{"containerPort": WEB}])).await;
     let rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/default";
     let rules =
         json!([{"apiGroups": [""], "resources": ["pods/proxy"], "resourceNames": ["web"], "verbs": ["get"]}]);

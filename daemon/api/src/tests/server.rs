@@ -258,26 +258,16 @@ impl Server {
         let write = Write::Status { key: key.clone(), uid, status, seen: None };
         self.view.write(|store| store.apply(&write.into())).unwrap();
     }
-}
 
-impl Server {
     /// Plays the leader where it judges definitions.
     pub(crate) fn play_definitions(&self) -> tokio::task::JoinHandle<()> {
-        let view = self.view.clone();
-        tokio::spawn(async move {
-            let mut bell = view.subscribe();
-            loop {
-                bell.mark_unchanged();
-                let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(gaggle_model::now());
-                for key in view.read(|store| DefinitionController.all(store)) {
-                    let plan = view.read(|store| DefinitionController.reconcile(store, &key, &now));
-                    for txn in plan.writes {
-                        // A refusal comes round again.
-                        let _ = view.write(|store| store.apply(&txn));
-                    }
-                }
-                if bell.changed().await.is_err() {
-                    return;
+        self.on_every_change(|view| {
+            let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(gaggle_model::now());
+            for key in view.read(|store| DefinitionController.all(store)) {
+                let plan = view.read(|store| DefinitionController.reconcile(store, &key, &now));
+                for txn in plan.writes {
+                    // A refusal comes round again.
+                    let _ = view.write(|store| store.apply(&txn));
                 }
             }
         })
@@ -285,20 +275,27 @@ impl Server {
 
     /// Plays the agents: pods that are to end do so at once.
     pub(crate) fn play_agent(&self) -> tokio::task::JoinHandle<()> {
+        self.on_every_change(|view| {
+            let pods = Resource::fixed("pods");
+            let ended: Vec<Key> = view.read(|store| {
+                let pods = store.list(&pods, None).filter(|(_, pod)| pod.is_terminating());
+                pods.map(|(key, _)| key).collect()
+            });
+            for key in ended {
+                let write = Write::delete(key, Expect::Present);
+                view.write(|store| store.apply(&write.into())).unwrap();
+            }
+        })
+    }
+
+    /// Runs `react` now, and again whenever the replica has changed.
+    fn on_every_change(&self, react: fn(&View)) -> tokio::task::JoinHandle<()> {
         let view = self.view.clone();
         tokio::spawn(async move {
             let mut bell = view.subscribe();
             loop {
                 bell.mark_unchanged();
-                let pods = Resource::fixed("pods");
-                let ended: Vec<Key> = view.read(|store| {
-                    let pods = store.list(&pods, None).filter(|(_, pod)| pod.is_terminating());
-                    pods.map(|(key, _)| key).collect()
-                });
-                for key in ended {
-                    let write = Write::delete(key, Expect::Present);
-                    view.write(|store| store.apply(&write.into())).unwrap();
-                }
+                react(&view);
                 if bell.changed().await.is_err() {
                     return;
                 }

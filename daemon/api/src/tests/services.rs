@@ -18,7 +18,7 @@ async fn merge(server: &Server, name: &str, spec: Value) -> Answer {
 
 fn message(answer: &Answer) -> String {
     assert_eq!(answer.code, 422, "{}", answer.json());
-    answer.json()["message"].as_str().unwrap().to_owned()
+    answer.message()
 }
 
 /// `helm install --wait` looks for it, and so do scripts.
@@ -45,7 +45,7 @@ async fn a_manifest_that_names_no_address_can_be_written_again() {
     let mut again = web("web", "NodePort");
     again["spec"]["ports"][0]["targetPort"] = json!(8080);
     let path = format!("{SERVICES}/web");
-    let replaced = server.call("PUT", &path, "application/json", again.to_string()).await.json();
+    let replaced = server.put(&path, &again).await.json();
     assert_eq!(replaced["spec"]["ports"][0]["targetPort"], 8080);
     for field in ["/spec/clusterIP", "/spec/clusterIPs", "/spec/ports/0/nodePort"] {
         assert_eq!(replaced.pointer(field).unwrap(), made.pointer(field).unwrap(), "{field}");

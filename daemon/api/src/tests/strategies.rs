@@ -1,7 +1,6 @@
 //! What comes of the same request for objects of different kinds.
 
 use super::server::Server;
-use axum::body::Body;
 use serde_json::{Value, json};
 
 const DEFAULT: &str = "/api/v1/namespaces/default";
@@ -22,7 +21,7 @@ async fn all_namespaces_are_not_deleted_by_who_forgets_a_name() {
     let made = server.post("/api/v1/namespaces", &json!({"metadata": {"name": "lab"}})).await;
     assert_eq!(made.code, 201);
     for path in ["/api/v1/namespaces", "/api/v1/namespaces/"] {
-        let refused = server.call("DELETE", path, "", Body::empty()).await;
+        let refused = server.delete(path).await;
         assert_eq!((refused.code, &refused.json()["reason"]), (405, &json!("MethodNotAllowed")), "{path}");
     }
     let lab = server.get("/api/v1/namespaces/lab").await.json();
@@ -76,9 +75,9 @@ async fn a_deletion_goes_on_as_the_objects_finalizers_say() {
         let object = json!({"metadata": {"name": "a", "finalizers": [finalizer]}});
         assert_eq!(server.post(&config_maps, &object).await.code, 201);
         let path = format!("{config_maps}/a");
-        let held = server.call("DELETE", &path, "", Body::empty()).await.json();
+        let held = server.delete(&path).await.json();
         assert_eq!(held["metadata"]["finalizers"], json!([finalizer]));
-        let over = server.call("DELETE", &format!("{path}?propagationPolicy=Background"), "", "").await;
+        let over = server.delete(&format!("{path}?propagationPolicy=Background")).await;
         assert_eq!(over.json()["status"], "Success", "what a client says counts more");
     }
 }
@@ -95,7 +94,7 @@ async fn a_deletion_is_answered_with_the_object_where_clients_read_one() {
     ] {
         let path = format!("{DEFAULT}/{plural}");
         let made = server.post(&path, object).await.json();
-        let gone = server.call("DELETE", &format!("{path}/a"), "", Body::empty()).await.json();
+        let gone = server.delete(&format!("{path}/a")).await.json();
         assert_eq!(gone["kind"], kind);
         let uid = if kind == "Status" { &gone["details"]["uid"] } else { &gone["metadata"]["uid"] };
         assert!(uid.is_string() && *uid == made["metadata"]["uid"], "{gone}");
@@ -112,10 +111,6 @@ async fn a_deletion_is_answered_with_the_object_where_clients_read_one() {
 #[tokio::test]
 async fn a_lease_is_replaced_only_by_who_has_read_it() {
     let server = Server::start().await;
-    let server = &server;
-    let put = async |path: &str, object: &Value| {
-        server.call("PUT", path, "application/json", object.to_string()).await
-    };
     let budget = json!({"metadata": {"name": "a"}, "spec": {"minAvailable": 1}});
     let lease = json!({"metadata": {"name": "a"}, "spec": {"holderIdentity": "me"}});
     for (collection, object, resource) in
@@ -123,18 +118,19 @@ async fn a_lease_is_replaced_only_by_who_has_read_it() {
     {
         let made = server.post(collection, object).await.json();
         let path = format!("{collection}/a");
-        let refused = put(&path, object).await;
+        let refused = server.put(&path, object).await;
         let why = "metadata.resourceVersion: Invalid value: 0x0: must be specified for an update";
         let expected = format!("{resource} \"a\" is invalid: {why}");
         assert_eq!((refused.code, &refused.json()["message"]), (422, &json!(expected)));
-        assert_eq!(put(&path, &made).await.code, 200);
+        assert_eq!(server.put(&path, &made).await.code, 200);
         let patch = json!({"metadata": {"labels": {"a": "b"}}});
         assert_eq!(server.merge(&path, &patch).await.code, 200);
     }
     let config_map = json!({"metadata": {"name": "a"}, "data": {"a": "b"}});
     let config_maps = format!("{DEFAULT}/configmaps");
     server.post(&config_maps, &config_map).await;
-    assert_eq!(put(&format!("{config_maps}/a"), &config_map).await.code, 200, "others need not say it");
+    let replaced = server.put(&format!("{config_maps}/a"), &config_map).await;
+    assert_eq!(replaced.code, 200, "others need not say it");
 }
 
 #[tokio::test]
@@ -142,7 +138,7 @@ async fn some_objects_are_made_by_putting_them_where_they_belong() {
     let server = Server::start().await;
     let server = &server;
     let put = async |path: &str, object: Value| {
-        let answer = server.call("PUT", path, "application/json", object.to_string()).await;
+        let answer = server.put(path, &object).await;
         (answer.code, answer.json())
     };
     let path = format!("{ROLES}/reader");

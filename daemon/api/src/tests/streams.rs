@@ -32,6 +32,13 @@ pub(crate) fn put_pod(server: &Server, name: &str, node: Option<&str>, container
     server.insert(key, value);
 }
 
+/// A server with the running pod `web`.
+async fn server_with_pod() -> Server {
+    let server = Server::start().await;
+    put_pod(&server, "web", Some("d1"), json!({}));
+    server
+}
+
 /// kubectl, by WebSockets as it does on its own, or by SPDY as older ones do.
 async fn run(k: &Kubectl, websockets: bool, arguments: &[&str], input: &str) -> Ran {
     let mut command = k.command(arguments);
@@ -184,8 +191,7 @@ pub(super) async fn send(socket: &mut Socket, bytes: &[u8]) {
 
 #[tokio::test]
 async fn every_version_of_the_channels_carries_a_conversation() {
-    let server = Server::start().await;
-    put_pod(&server, "web", Some("d1"), json!({}));
+    let server = server_with_pod().await;
     let path = "web/exec?command=cat&stdin=true&stdout=true&tty=true";
     let mut socket = server.socket(path, "v5.channel.k8s.io").await.unwrap();
     send(&mut socket, b"\x04{\"Width\":100,\"Height\":30}").await;
@@ -216,8 +222,7 @@ async fn every_version_of_the_channels_carries_a_conversation() {
 /// What comes sooner kubectl throws away.
 #[tokio::test]
 async fn kubectl_has_time_to_make_its_streams() {
-    let server = Server::start().await;
-    put_pod(&server, "web", Some("d1"), json!({}));
+    let server = server_with_pod().await;
     let begun = std::time::Instant::now();
     let mut socket =
         server.socket("web/exec?command=exit&command=4&stdout=1", "v5.channel.k8s.io").await.unwrap();
@@ -228,8 +233,7 @@ async fn kubectl_has_time_to_make_its_streams() {
 /// Headlamp always asks for a terminal.
 #[tokio::test]
 async fn who_attaches_with_a_terminal_to_what_has_none_is_attached_without() {
-    let server = Server::start().await;
-    put_pod(&server, "web", Some("d1"), json!({}));
+    let server = server_with_pod().await;
     let path = "web/attach?stdout=true&stderr=true&tty=true";
     let mut socket = server.socket(path, "v5.channel.k8s.io").await.unwrap();
     assert_eq!(next(&mut socket).await.unwrap(), b"\x01hello\n");
@@ -238,8 +242,7 @@ async fn who_attaches_with_a_terminal_to_what_has_none_is_attached_without() {
 /// Some clients send all they have in one message.
 #[tokio::test]
 async fn large_messages_come_in_pieces_and_too_large_ones_not_at_all() {
-    let server = Server::start().await;
-    put_pod(&server, "web", Some("d1"), json!({}));
+    let server = server_with_pod().await;
     let path = "web/exec?command=cat&stdin=true&stdout=true";
     let mut socket = server.socket(path, "v5.channel.k8s.io").await.unwrap();
     let said: Vec<u8> = (0..3 * PIECE_BYTES + 7).map(|n| (n % 251) as u8).collect();
@@ -251,10 +254,9 @@ async fn large_messages_come_in_pieces_and_too_large_ones_not_at_all() {
         heard.extend_from_slice(&piece[1..]);
     }
     assert_eq!(heard, said);
-    let (mut sink, stream) = socket.split();
+    let (mut sink, mut stream) = socket.split();
     // It may not be taken to its end.
     let sending = tokio::spawn(async move { sink.send(Message::Binary(vec![0; 5 << 20].into())).await });
-    let mut stream = stream;
     let told = loop {
         match tokio::time::timeout(DEADLINE, stream.next()).await.expect("an end") {
             Some(Ok(Message::Close(frame))) => break frame.expect("a code"),
@@ -269,8 +271,7 @@ async fn large_messages_come_in_pieces_and_too_large_ones_not_at_all() {
 
 #[tokio::test]
 async fn a_client_whose_typing_is_not_taken_hears_pongs_and_is_noticed_when_it_leaves() {
-    let server = Server::start().await;
-    put_pod(&server, "web", Some("d1"), json!({}));
+    let server = server_with_pod().await;
     let path = "web/exec?command=deaf&stdin=true&stdout=true";
     let mut socket = server.socket(path, "v5.channel.k8s.io").await.unwrap();
     // More than all queues hold: the server stops reading.
@@ -294,8 +295,7 @@ async fn a_client_whose_typing_is_not_taken_hears_pongs_and_is_noticed_when_it_l
 
 #[tokio::test]
 async fn what_cannot_be_streamed_is_refused_before_the_protocol_changes() {
-    let server = Server::start().await;
-    put_pod(&server, "web", Some("d1"), json!({}));
+    let server = server_with_pod().await;
     let v5 = "v5.channel.k8s.io";
     for (path, protocols, code, expected) in [
         ("web/exec?command=cat", v5, 400, "you must specify at least 1 of stdin, stdout, stderr"),
@@ -322,8 +322,7 @@ async fn what_cannot_be_streamed_is_refused_before_the_protocol_changes() {
 
 #[tokio::test]
 async fn ports_are_forwarded_over_channels() {
-    let server = Server::start().await;
-    put_pod(&server, "web", Some("d1"), json!({}));
+    let server = server_with_pod().await;
     let path = format!("web/portforward?ports=80,{CLOSED}");
     let mut socket = server.socket(&path, "v4.channel.k8s.io").await.unwrap();
     let mut heard = vec![Vec::new(); 4];
@@ -342,8 +341,7 @@ async fn ports_are_forwarded_over_channels() {
 /// Old clients name no request; nonsense beside them disturbs nobody.
 #[tokio::test]
 async fn streams_of_a_tunnel_find_each_other() {
-    let server = Server::start().await;
-    put_pod(&server, "web", Some("d1"), json!({}));
+    let server = server_with_pod().await;
     let mut socket = server.socket("web/portforward", "SPDY/3.1+portforward.k8s.io").await.unwrap();
     let mut client = Client::default();
     let error = client.open(&[("streamtype", "error"), ("port", "80")]);
@@ -373,8 +371,7 @@ async fn streams_of_a_tunnel_find_each_other() {
 
 #[tokio::test]
 async fn a_connection_that_its_client_breaks_off_ends_with_its_errors() {
-    let server = Server::start().await;
-    put_pod(&server, "web", Some("d1"), json!({}));
+    let server = server_with_pod().await;
     let mut socket = server.socket("web/portforward", "SPDY/3.1+portforward.k8s.io").await.unwrap();
     let mut client = Client::default();
     // What was broken off before its other half came is not waited for.
@@ -406,8 +403,7 @@ async fn a_connection_that_its_client_breaks_off_ends_with_its_errors() {
 
 #[tokio::test]
 async fn a_client_that_does_not_read_holds_the_process_up_and_ends_it_by_leaving() {
-    let server = Server::start().await;
-    put_pod(&server, "web", Some("d1"), json!({}));
+    let server = server_with_pod().await;
     let path = "web/exec?command=flood&command=100000&stdout=true";
     let mut socket = server.socket(path, "v5.channel.k8s.io").await.unwrap();
     // Three gigabytes would come; what is read is in order.

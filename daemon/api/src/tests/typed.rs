@@ -57,7 +57,7 @@ async fn what_is_read_and_written_back_has_not_changed() {
         if let Some(template) = back.pointer_mut("/spec/template/metadata") {
             template["creationTimestamp"] = Value::Null;
         }
-        let put = server.call("PUT", &format!("{path}/a"), "application/json", back.to_string()).await;
+        let put = server.put(&format!("{path}/a"), &back).await;
         assert_eq!((put.code, put.json()), (200, made), "{path}");
     }
     // And so with the manifest itself.
@@ -218,7 +218,7 @@ async fn another_scheduler_binds_its_pods() {
             "metadata": {"name": name, "annotations": {"why": "free", "gaggle.dev/attempt": "9.9"}}})
     };
     let other = server.post(&format!("{PODS}/a/binding"), &binding("a", "Pod")).await;
-    assert!(other.code == 422 && other.json()["message"].as_str().unwrap().contains("target.kind"));
+    assert!(other.code == 422 && other.message().contains("target.kind"));
     let bound = server.post(&format!("{PODS}/a/binding"), &binding("a", "Node")).await;
     assert_eq!((bound.code, &bound.json()["status"]), (201, &json!("Success")), "{}", bound.json());
     let pod = server.get(&format!("{PODS}/a")).await.json();
@@ -242,7 +242,7 @@ async fn another_scheduler_binds_its_pods() {
     let path = format!("{PODS}/held/binding");
     let refused =
         server.call_as(&ann, "POST", &path, "application/json", binding("held", "Node").to_string()).await;
-    let told = refused.json()["message"].as_str().unwrap().to_owned();
+    let told = refused.message();
     assert!(refused.code == 403 && told.contains("cannot create resource \"pods/binding\""), "{told}");
     server.quorum.send(false).unwrap();
     assert_eq!(server.post(bindings, &binding("c", "Node")).await.code, 503, "nobody orders it");
