@@ -28,7 +28,7 @@ pub fn account_name(pod: &Pod) -> &str {
 
 /// Whether the account that a pod names is there. That of pods that name none comes with the namespace, perhaps a moment
 /// later, and the pod's desktop waits for it.
-pub(super) fn check(store: &Store, pod: &Pod) -> Result<(), String> {
+pub fn check_account(store: &Store, pod: &Pod) -> Result<(), String> {
     let (namespace, name) = (pod.metadata.namespace.as_deref().unwrap_or_default(), account_name(pod));
     if name == DEFAULT || store.get(&Key::of::<ServiceAccount>(namespace, name)).is_some() {
         return Ok(());

@@ -16,7 +16,7 @@ pub mod security;
 pub mod unprivileged;
 mod usage;
 
-pub use account::{TOKEN_PATH, account_name};
+pub use account::{TOKEN_PATH, account_name, check_account};
 pub use priority::SYSTEM_CLASSES;
 pub use quota::Ledger;
 pub use runtime_class::runtime_class;
@@ -46,11 +46,6 @@ pub fn complete(store: &Store, pod: &mut Pod) -> Result<(), String> {
 pub fn is_argo_controller(image: &str) -> bool {
     let tag = image.split_once("argoproj/workflow-controller").map(|(_, tag)| tag);
     tag.is_some_and(|tag| tag.is_empty() || tag.starts_with([':', '@']))
-}
-
-/// Whether the ServiceAccount that a pod names is there.
-pub fn check_account(store: &Store, pod: &Pod) -> Result<(), String> {
-    account::check(store, pod)
 }
 
 /// Whether the namespace's LimitRanges allow a pod, defaults included.

@@ -18,13 +18,8 @@ pub(super) fn complete(pod: &mut Pod) {
 /// What is limited and has no request of its own requests its limit.
 fn requests_from_limits(container: &mut Container) {
     let Some(resources) = &mut container.resources else { return };
-    let limits = resources.limits.iter().flatten();
-    let missing: Vec<_> = limits
-        .filter(|(name, _)| resources.requests.as_ref().is_none_or(|given| !given.contains_key(*name)))
-        .map(|(name, limit)| (name.clone(), limit.clone()))
-        .collect();
-    if !missing.is_empty() {
-        resources.requests.get_or_insert_default().extend(missing);
+    for (name, limit) in resources.limits.iter().flatten() {
+        resources.requests.get_or_insert_default().entry(name.clone()).or_insert_with(|| limit.clone());
     }
 }
 

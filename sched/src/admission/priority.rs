@@ -27,10 +27,9 @@ pub(super) fn resolve(store: &Store, pod: &mut Pod) -> Result<(), String> {
     let spec = pod.spec.get_or_insert_default();
     let name = spec.priority_class_name.clone().filter(|name| !name.is_empty());
     let (value, policy) = match name {
-        Some(name) => match class(store, &name) {
-            Some(found) => found,
-            None => return Err(format!("no PriorityClass with name {name} was found")),
-        },
+        Some(name) => {
+            class(store, &name).ok_or_else(|| format!("no PriorityClass with name {name} was found"))?
+        }
         None => match global(store) {
             Some(class) => {
                 spec.priority_class_name = class.metadata.name.clone();
