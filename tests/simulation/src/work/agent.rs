@@ -45,6 +45,7 @@ struct Entry {
     offered: Option<(Arc<Object>, Timestamp)>,
 }
 
+#[derive(Default)]
 pub(crate) struct Agent {
     entries: BTreeMap<String, Entry>,
     dirty: BTreeSet<String>,
@@ -62,20 +63,8 @@ pub(crate) struct Agent {
 
 impl Agent {
     pub(crate) fn new(now_ms: u64) -> Self {
-        Self {
-            entries: BTreeMap::new(),
-            dirty: BTreeSet::new(),
-            seen: None,
-            hold: Heard { started_ms: now_ms, ..Heard::default() },
-            confirming: false,
-            ask_at_ms: 0,
-            looked_ms: now_ms,
-            over: true,
-            had_singles: false,
-            was_current: false,
-            linked: false,
-            desktop: Desktop::default(),
-        }
+        let hold = Heard { started_ms: now_ms, ..Heard::default() };
+        Self { hold, looked_ms: now_ms, over: true, ..Self::default() }
     }
 
     pub(crate) fn pod(&self, uid: &str) -> Option<Arc<Pod>> {
@@ -337,15 +326,9 @@ impl World<'_> {
         let knows_all = self.knows_all_wanted(node);
         let Some(entry) = self.work.life(node).agent.entries.get(uid) else { return };
         match &entry.wanted {
-            Some((_, pod)) => {
-                let older = fencing_token_of(pod) < entry.fencing_token;
-                match older {
-                    true => self.settle_held(node, uid),
-                    false => self.settle_pod(node, uid),
-                }
-            }
+            Some((_, pod)) if fencing_token_of(pod) >= entry.fencing_token => self.settle_pod(node, uid),
             None if knows_all => self.settle_orphan(node, uid),
-            None => self.settle_held(node, uid),
+            _ => self.settle_held(node, uid),
         }
     }
 

@@ -127,7 +127,7 @@ impl World<'_> {
 
     pub(crate) fn tick_requests(&mut self, node: usize) {
         let now_ms = self.ms(node);
-        if self.quorate(node).is_some() && self.known_status(node).0.or(self.quorate(node)).is_some() {
+        if self.quorate(node).is_some() {
             self.work.life(node).quorum_until_ms = now_ms + QUORUM_PATIENCE_MS;
         }
         let waiting = std::mem::take(&mut self.work.life(node).requests);

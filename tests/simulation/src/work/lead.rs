@@ -76,11 +76,8 @@ impl World<'_> {
         let same_term = |duties: &Duties, world: &Self| {
             world.part(node).is_some_and(|part| part.lineage == duties.of.0 && part.term == duties.of.1)
         };
-        if self.work.life(node).duties.is_some() {
-            let duties = self.work.life(node).duties.take();
-            let kept = duties.filter(|duties| same_term(duties, self));
-            self.work.life(node).duties = kept;
-        }
+        let duties = self.work.life(node).duties.take().filter(|duties| same_term(duties, self));
+        self.work.life(node).duties = duties;
         if !self.has_quorum(node) {
             return self.lose_quorum(node);
         }
@@ -142,10 +139,7 @@ impl World<'_> {
     }
 
     fn order_batch(&mut self, node: usize) {
-        loop {
-            if !self.gate_is_open(node) {
-                return;
-            }
+        while self.gate_is_open(node) {
             let next = self.ledger.next();
             let Some(duties) = &mut self.work.life(node).duties else { return };
             let count = duties.incoming.len().min(BATCH);

@@ -113,24 +113,13 @@ impl World<'_> {
     pub(crate) fn happen_later(&mut self, later: Later) {
         match later {
             Later::Writes => self.some_client_writes(),
-            Later::Performs { node, crashes, group, uid, actions } => {
-                if self.machines[node].asleep && self.machines[node].crashes == crashes {
-                    let again = Later::Performs { node, crashes, group, uid, actions };
-                    return self.queue.after(200 * MS, super::safety::world::Event::Work(again));
-                }
-                if self.machines[node].crashes == crashes {
-                    self.perform(node, &group, &uid, actions);
-                }
+            Later::Performs { node, crashes, .. } | Later::Ends { node, crashes, .. }
+                if self.machines[node].crashes != crashes => {}
+            Later::Performs { node, .. } | Later::Ends { node, .. } if self.machines[node].asleep => {
+                self.later(200 * MS, later)
             }
-            Later::Ends { node, crashes, id, code } => {
-                if self.machines[node].asleep && self.machines[node].crashes == crashes {
-                    let again = Later::Ends { node, crashes, id, code };
-                    return self.queue.after(200 * MS, super::safety::world::Event::Work(again));
-                }
-                if self.machines[node].crashes == crashes {
-                    self.end_container(node, &id, code);
-                }
-            }
+            Later::Performs { node, group, uid, actions, .. } => self.perform(node, &group, &uid, actions),
+            Later::Ends { node, id, code, .. } => self.end_container(node, &id, code),
         }
     }
 

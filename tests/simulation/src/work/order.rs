@@ -201,15 +201,11 @@ impl World<'_> {
             None => Vec::new(),
         };
         for (waiter, result) in waiting.into_iter().zip(results) {
-            self.tell_outcome(node, waiter, result, id);
+            if let (Waiter::Peer { from, number }, Ok(_)) = (&waiter, &result) {
+                self.note_holders(*from, *number, id);
+            }
+            self.settle_waiter(node, waiter, result);
         }
-    }
-
-    fn tell_outcome(&mut self, node: usize, waiter: Waiter, result: Result<Applied, Refused>, id: Id) {
-        if let (Waiter::Peer { from, number }, Ok(_)) = (&waiter, &result) {
-            self.note_holders(*from, *number, id);
-        }
-        self.settle_waiter(node, waiter, result);
     }
 
     /// What two make of the same entry is the same.

@@ -113,12 +113,9 @@ impl World<'_> {
             Some(leader) if now_ms >= proposal.again_ms => {
                 let txn = proposal.txn.clone();
                 proposal.asked = Some((leader, now_ms));
-                if leader != node {
-                    return self.send_work(node, leader, Message::Propose { number, txn });
-                }
-                let waiter = Waiter::Peer { from: node, number };
-                if !self.take_transaction(node, (*txn).clone(), waiter) {
-                    self.on_answer_to_proposal(node, number, Answer::NotLeader);
+                match leader == node {
+                    true => self.on_propose(node, node, number, &txn),
+                    false => self.send_work(node, leader, Message::Propose { number, txn }),
                 }
             }
             _ if now_ms >= give_up_ms => {
