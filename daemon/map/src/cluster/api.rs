@@ -89,8 +89,7 @@ impl Api<'_> {
     }
 
     pub(crate) async fn create<T: Resource + Serialize + DeserializeOwned>(&self, object: &T) -> Result<T> {
-        let created =
-            self.client.connection.write(Method::POST, &self.collection::<T>(), JSON, &json!(object)).await;
+        let created = self.client.connection.post(&self.collection::<T>(), &json!(object)).await;
         Ok(serde_json::from_value(created.with_context(|| format!("cannot create a {}", T::KIND))?)?)
     }
 
@@ -107,7 +106,7 @@ impl Api<'_> {
     pub(crate) async fn expire<T: Resource>(&self, name: &str) -> Result<()> {
         let patch = json!({"spec": {"activeDeadlineSeconds": 1}});
         let path = format!("{}/{name}", self.collection::<T>());
-        self.client.connection.write(Method::PATCH, &path, "application/merge-patch+json", &patch).await?;
+        self.client.connection.patch(&path, &patch).await?;
         Ok(())
     }
 
@@ -125,7 +124,7 @@ impl Api<'_> {
             Pod { metadata: template.metadata.unwrap_or_default(), spec: template.spec, status: None };
         pod.metadata.generate_name = Some("map-".into());
         let path = Query::default().with("dryRun", "All").on(&self.collection::<Pod>());
-        match self.client.connection.write(Method::POST, &path, JSON, &json!(pod)).await {
+        match self.client.connection.post(&path, &json!(pod)).await {
             Err(RequestError::Refused(status)) if matches!(status.code, 400 | 403 | 422) => {
                 Ok(if status.message.contains(OVER_QUOTA) {
                     Admission::OverQuota
@@ -140,11 +139,7 @@ impl Api<'_> {
     /// The user's name. Those who share the administrator's credential differ by their login, which is then given too.
     pub(crate) async fn user(&self) -> Result<(String, Option<String>)> {
         let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
-        let review = self
-            .client
-            .connection
-            .write(Method::POST, path, JSON, &json!(SelfSubjectReview::default()))
-            .await?;
+        let review = self.client.connection.post(path, &json!(SelfSubjectReview::default())).await?;
         let review: SelfSubjectReview = serde_json::from_value(review)?;
         let user = review.status.and_then(|status| status.user_info).unwrap_or_default();
         let is_shared = user.groups.iter().flatten().any(|group| group == "system:masters");
@@ -188,6 +183,11 @@ impl Api<'_> {
 /// The reason with which the API has refused a request, such as `AlreadyExists`.
 pub(crate) fn reason<T>(answer: &Result<T>) -> Option<&str> {
     Some(answer.as_ref().err()?.downcast_ref::<RequestError>()?.reason())
+}
+
+/// A role that may not do this only loses the benefit.
+pub(crate) fn unless_forbidden<T: Default>(answer: Result<T>) -> Result<T> {
+    if reason(&answer) == Some("Forbidden") { Ok(T::default()) } else { answer }
 }
 
 /// Whether a write was refused for lack of room.

@@ -35,8 +35,7 @@ impl<'a> Lock<'a> {
         lease.spec.get_or_insert_default().holder_identity = Some(self.holder.clone());
         let mut awaited = None;
         loop {
-            let created =
-                self.client.connection.write(Method::POST, &self.collection(), JSON, &json!(lease)).await;
+            let created = self.client.connection.post(&self.collection(), &json!(lease)).await;
             let created = created.map(drop).context("cannot create a Lease");
             if reason(&created) != Some("AlreadyExists") {
                 return created;

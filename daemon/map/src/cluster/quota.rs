@@ -1,6 +1,6 @@
 //! A namespace's limits, and room in its quotas on counts, which include finished pods and Jobs.
 
-use super::api::{Api, JOB_NAME, OVER_QUOTA, reason};
+use super::api::{Api, JOB_NAME, OVER_QUOTA, unless_forbidden};
 use super::status;
 use crate::manifest::job::HELPER;
 use crate::manifest::limits::Limits;
@@ -39,11 +39,6 @@ impl Finished {
             self.failed.push((pod.metadata.creation_timestamp, name));
         }
     }
-}
-
-/// A role that may not do this only loses the benefit.
-fn unless_forbidden<T: Default>(answer: Result<T>) -> Result<T> {
-    if reason(&answer) == Some("Forbidden") { Ok(T::default()) } else { answer }
 }
 
 impl Api<'_> {

@@ -4,7 +4,7 @@ use crate::manifest::job::CONTAINER;
 use crate::plan::Lifecycle;
 use gaggle_sched::controller::DISRUPTION_TARGET;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use std::collections::HashSet;
 
 /// How far a helper pod has come.
@@ -21,14 +21,16 @@ pub(crate) enum Start {
     Failed(String),
 }
 
+/// A webhook may have added others.
+fn task_container(pod: &Pod) -> Option<&ContainerStatus> {
+    pod.status.as_ref()?.container_statuses.iter().flatten().find(|container| container.name == CONTAINER)
+}
+
 pub(crate) fn start(pod: &Pod) -> Start {
     if let Some(why) = failure(pod) {
         return Start::Failed(why);
     }
-    // A webhook may have added others.
-    let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-    let container = containers.find(|container| container.name == CONTAINER);
-    let Some(container) = container.filter(|_| pod.metadata.deletion_timestamp.is_none()) else {
+    let Some(container) = task_container(pod).filter(|_| pod.metadata.deletion_timestamp.is_none()) else {
         return Start::Waiting;
     };
     let state = container.state.clone().unwrap_or_default();
@@ -79,10 +81,7 @@ pub(crate) fn has_ended(pod: &Pod) -> bool {
 
 /// The phase follows only after a moment, and not at all while a sidecar runs.
 pub(crate) fn has_exited(pod: &Pod) -> bool {
-    let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-    let state = containers
-        .find(|container| container.name == CONTAINER)
-        .and_then(|container| container.state.as_ref());
+    let state = task_container(pod).and_then(|container| container.state.as_ref());
     has_ended(pod) || state.is_some_and(|state| state.terminated.is_some())
 }
 

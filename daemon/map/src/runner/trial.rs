@@ -1,7 +1,7 @@
 //! Tries an image in a container before its first run. The user's cache keeps the findings.
 
 use super::namespace::create_secret;
-use crate::cluster::{Api, reason, status, unique_name};
+use crate::cluster::{Api, reason, status, unique_name, unless_forbidden};
 use crate::manifest::job::Profile;
 use crate::manifest::pod::{Parts, command_line, pod_as_owner};
 use crate::manifest::trial::{self, CONTAINER};
@@ -218,9 +218,7 @@ impl<'a> Trials<'a> {
         let options = DeleteOptions { grace_period_seconds, ..Default::default() };
         let deleted = self.api.delete::<Pod>(&name, options).await;
         // One that the user may not delete ends by itself.
-        if reason(&deleted) != Some("Forbidden") {
-            deleted.context("cannot remove the pod that has tried the image")?;
-        }
+        unless_forbidden(deleted).context("cannot remove the pod that has tried the image")?;
         self.pod.take();
         Ok(())
     }

@@ -2,7 +2,7 @@
 //!
 //! If only one node can mount the claims, the tasks follow the helper. So a scout first finds a node with room for both.
 
-use crate::cluster::api::{Api, reason, unique_name};
+use crate::cluster::api::{Api, unique_name, unless_forbidden};
 use crate::cluster::status::{self, Start};
 use crate::manifest::job::{self, Profile, SINGLE_NODE};
 use crate::plan::architecture_advice;
@@ -188,10 +188,7 @@ impl<'a> Launcher<'a> {
     /// One that the user may not delete ends by itself.
     pub(crate) async fn delete(&self) -> Result<()> {
         let Some(name) = self.pod() else { return Ok(()) };
-        let deleted = self.api.delete::<Pod>(&name, DeleteOptions::default()).await;
-        if reason(&deleted) != Some("Forbidden") {
-            deleted?;
-        }
+        unless_forbidden(self.api.delete::<Pod>(&name, DeleteOptions::default()).await)?;
         self.pod.take();
         Ok(())
     }

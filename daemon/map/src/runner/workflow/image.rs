@@ -138,15 +138,16 @@ async fn warn_of_missing_build(api: Api<'_>, image: &Image) -> Result<()> {
 }
 
 /// Compares the image that tasks have run with the present one.
-pub(crate) async fn check_rebuild(api: Api<'_>, before: &Image) -> Result<()> {
+pub(crate) async fn check_rebuild(api: Api<'_>, before: &Image) {
     let name = &api.spec.program.image;
-    let Ok(now) = look_up(api, name).await else { return Ok(()) };
-    if before.builds.iter().all(|(architecture, id)| now.builds.get(architecture).is_none_or(|new| new == id))
+    let Ok(now) = look_up(api, name).await else { return };
+    if before
+        .builds
+        .iter()
+        .any(|(architecture, id)| now.builds.get(architecture).is_some_and(|new| new != id))
     {
-        return Ok(());
+        api.events.note(format!(
+            "{name} was rebuilt during the run; all results are from the build that the run began with"
+        ));
     }
-    api.events.note(format!(
-        "{name} was rebuilt during the run; all results are from the build that the run began with"
-    ));
-    Ok(())
 }

@@ -4,6 +4,7 @@ use crate::cluster::{Api, reason, unique_name};
 use crate::inputs::packages::mirrors::Mirrors;
 use crate::manifest::environment::{self, CONDA_LOCK, Install, JOB, PIP_HASHES, PIP_LOCK, PROGRESS};
 use crate::manifest::job::CONTAINER;
+use crate::manifest::pod::pod_as_owner;
 use crate::plan::packages::{Lock, job_path};
 use crate::runner::interface::Namespace;
 use crate::runner::namespace::ApiNamespace;
@@ -80,12 +81,13 @@ impl<'a> Installer<'a> {
             environment::pod(self.api.spec, &Install { pod: order.pod, job: &own_job, architecture, base });
         let Some(pod) = self.create_or_find(&wanted).await? else { return Ok(None) };
         let job = job_of(&pod).to_owned();
-        let uid = pod.metadata.uid.unwrap_or_default();
+        let owner = pod_as_owner(pod);
+        let uid = owner.uid.clone();
         if job != own_job {
             self.api.events.note("another gaggle map has begun this; waiting for it");
         }
         // Also for another command's pod, since that command may have been killed before this step.
-        self.create_secret(&job, (order.pod, &uid), mirrors).await?;
+        self.create_secret(&job, owner, mirrors).await?;
         let status = self.follow(order.pod, &uid).await?;
         if job != own_job {
             if self.is_collected(order.pod, &uid).await {
@@ -142,17 +144,10 @@ impl<'a> Installer<'a> {
         self.api.ride_out(find_or_create).await
     }
 
-    async fn create_secret(&self, job: &str, (pod, uid): (&str, &str), mirrors: Mirrors) -> Result<()> {
+    async fn create_secret(&self, job: &str, owner: OwnerReference, mirrors: Mirrors) -> Result<()> {
         let files = mirrors.secret.into_iter().map(|(name, text)| (name.into(), text));
         let mut secret = Secret { string_data: Some(files.collect()), ..Secret::default() };
         secret.metadata.name = Some(job.into());
-        let owner = OwnerReference {
-            api_version: "v1".into(),
-            kind: "Pod".into(),
-            name: pod.into(),
-            uid: uid.into(),
-            ..Default::default()
-        };
         secret.metadata.owner_references = Some(vec![owner]);
         match self.api.ride_out(async || self.api.create(&secret).await).await {
             exists if reason(&exists) == Some("AlreadyExists") => Ok(()),

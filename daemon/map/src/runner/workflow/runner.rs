@@ -234,11 +234,10 @@ impl Runner for Workflows<'_> {
     }
 
     async fn close(&self) -> Result<()> {
-        let rebuilt = match self.used.take().filter(|image| image.environment.is_none()) {
-            Some(used) => image::check_rebuild(self.api, &used).await,
-            None => Ok(()),
-        };
+        if let Some(used) = self.used.take().filter(|image| image.environment.is_none()) {
+            image::check_rebuild(self.api, &used).await;
+        }
         let cleaned = self.installer.clean_up().await.and(self.preflight.clean_up().await);
-        rebuilt.and(cleaned).and(self.trials.clean_up().await)
+        cleaned.and(self.trials.clean_up().await)
     }
 }
