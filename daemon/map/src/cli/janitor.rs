@@ -37,7 +37,7 @@ pub struct Janitor {
 impl Janitor {
     /// One round over all namespaces, which needs the administrator's access. Returns the volumes that changed or failed.
     pub async fn tend(&mut self, connection: &Connection) -> Result<Vec<Tended>> {
-        let Health { volumes, mut fullness, .. } =
+        let Health { mut volumes, mut fullness, .. } =
             serde_json::from_value(connection.get("/gaggle/v1/storage", JSON).await?)?;
         let list = connection.get("/api/v1/persistentvolumeclaims", JSON).await?;
         let mut claims = HashMap::new();
@@ -46,7 +46,6 @@ impl Janitor {
             claims.insert(format!("{}/{}", text(&metadata["namespace"]), text(&metadata["name"])), claim);
         }
         self.applied.retain(|claim, _| claims.contains_key(claim));
-        let mut volumes = volumes;
         volumes.sort_by_key(|volume| Reverse(volume.bytes));
         let mut tended = Vec::new();
         for volume in volumes {

@@ -7,7 +7,7 @@ use crate::inputs::{packages, zone};
 use crate::manifest::environment;
 use crate::manifest::workflow::{self, Workflow};
 use crate::plan::trial::Finding;
-use crate::plan::{Image, Kind, Placement, Pods, Results, Work};
+use crate::plan::{Image, Kind, Pods, Results, Work};
 use crate::report::printer::Printer;
 use crate::runner::interface::Runner;
 use crate::runner::job::Jobs;
@@ -52,16 +52,14 @@ pub async fn run(place: &Place, args: MapArgs) -> Result<()> {
 
 async fn dispatch(place: &Place, spec: &Spec, events: &Events) -> Result<()> {
     let is_dry = spec.policy.mode == Mode::DryRun;
+    let is_cluster_named = spec.context.is_some() || place.kubeconfig.is_some();
     let (client, kind) = match connect(place, spec, events).await {
         Ok(connected) => connected,
         // A context that does not exist, or an option that the named cluster cannot serve.
-        Err(error) if error.is::<Usage>() && (spec.context.is_some() || place.kubeconfig.is_some()) => {
-            return Err(error);
-        }
+        Err(error) if error.is::<Usage>() && is_cluster_named => return Err(error),
         // Mistakes in the command line are reported first, and a dry run needs no cluster.
         Err(error) => {
             let gathered = Gathered::read(spec, Err(&format!("{error:#}")), events).await?;
-            let is_cluster_named = spec.context.is_some() || place.kubeconfig.is_some();
             return match error.downcast_ref() {
                 _ if is_dry => dry_run(Err(error), gathered).await,
                 Some(RequestError::Unreachable { .. }) if !is_cluster_named => Err(offer_local(&error)),
@@ -192,14 +190,7 @@ async fn dry_run(api: Result<Api<'_>>, mut gathered: Gathered<'_>) -> Result<()>
         plan.count(groups.len())
     );
     let reduce = Results::new(plan).reduce("");
-    let work = Work {
-        name: String::new(),
-        pods: Pods::Tasks,
-        groups,
-        reduce,
-        awaits_inputs: false,
-        placement: Placement::default(),
-    };
+    let work = Work { groups, reduce, ..Work::default() };
     let mut workflow = Workflow::new(spec, plan, &work);
     workflow.metadata.name = None;
     workflow.metadata.generate_name = Some(format!("{}-", workflow::prefix(spec)));

@@ -131,12 +131,5 @@ pub(crate) fn awaited<'a>(results: &Results<'a>, submission: &Submission) -> Opt
         None => vec![tasks(&submission.keys).into_iter().filter(|task| results.of(task).is_none()).collect()],
     };
     let name = submission.name().into();
-    Some(Work {
-        name,
-        pods: submission.pods,
-        groups,
-        reduce: None,
-        awaits_inputs: true,
-        placement: Placement::default(),
-    })
+    Some(Work { name, pods: submission.pods, groups, awaits_inputs: true, ..Work::default() })
 }

@@ -35,6 +35,7 @@ pub(crate) enum Lifecycle {
 pub(crate) type Members = Vec<Vec<String>>;
 
 /// The part of a run that goes into one submission.
+#[derive(Default)]
 pub(crate) struct Work<'a> {
     pub name: String,
     pub pods: Pods,

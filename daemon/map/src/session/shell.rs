@@ -9,7 +9,7 @@ use crate::manifest::interactive;
 use crate::manifest::job::CONTAINER;
 use crate::manifest::pod::pod_as_owner;
 use crate::plan::sizing::Sizer;
-use crate::plan::{Placement, Pods, Submission, Work};
+use crate::plan::{Placement, Submission, Work};
 use crate::run::Run;
 use crate::store::{Batches, Location, Volume};
 use anyhow::{Context, Result, ensure};
@@ -54,14 +54,7 @@ async fn enter(api: Api<'_>, backend: Backend<'_>, mut gathered: Gathered<'_>, n
     let nodes = runner.nodes().await?;
     let memory = spec.resources.sizes_memory.then(|| Sizer::new(spec, &nodes, None).for_single(&task.key));
     let placement = Placement { memory, ..Placement::default() };
-    let work = Work {
-        name: name.into(),
-        pods: Pods::Tasks,
-        groups: vec![vec![task]],
-        reduce: None,
-        awaits_inputs: false,
-        placement,
-    };
+    let work = Work { name: name.into(), groups: vec![vec![task]], placement, ..Work::default() };
     let volume = Volume { store, root: Location::root(&spec.volume) };
     let run = &Run { spec, plan, events, batches: Batches::new(&volume, &plan.recipe), volume };
     // It is left to expire.
