@@ -82,6 +82,7 @@ pub(crate) struct Judge {
     began: Instant,
 }
 
+#[derive(Default)]
 struct Record {
     trace: Trace,
     stats: Stats,
@@ -97,17 +98,7 @@ struct Record {
 
 impl Judge {
     pub(super) fn new() -> Self {
-        let record = Record {
-            trace: Trace::new(true),
-            stats: Stats::default(),
-            violation: None,
-            order: BTreeMap::new(),
-            spans: Vec::new(),
-            operations: Vec::new(),
-            terms: BTreeMap::new(),
-            leaders: BTreeMap::new(),
-            closed: false,
-        };
+        let record = Record { trace: Trace::new(true), ..Record::default() };
         Self { shared: Arc::new(Mutex::new(record)), began: Instant::now() }
     }
 

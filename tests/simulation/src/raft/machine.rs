@@ -61,8 +61,8 @@ struct Following {
     tasks: [JoinHandle<()>; 2],
 }
 
-impl Following {
-    fn end(self) {
+impl Drop for Following {
+    fn drop(&mut self) {
         self.tasks.iter().for_each(JoinHandle::abort);
     }
 }
@@ -216,9 +216,7 @@ impl Machine {
         self.on = false;
         world.judge.note(&name(self.me), || format!("ends: {how:?}"));
         self.watches.drain(..).for_each(|watch| watch.abort());
-        if let Some(following) = self.following.take() {
-            following.end();
-        }
+        self.following = None;
         if let Some(group) = self.part.take() {
             tokio::spawn(async move { group.stop().await });
         }
@@ -249,9 +247,7 @@ impl Machine {
 
     async fn drop_part(&mut self, world: &World) {
         world.wires.unplug(self.me);
-        if let Some(following) = self.following.take() {
-            following.end();
-        }
+        self.following = None;
         if let Some(group) = self.part.take() {
             group.stop().await;
         }
@@ -300,15 +296,11 @@ impl Machine {
                 || world.wires.life(following.from) != Some(following.life)
                 || following.tasks.iter().any(JoinHandle::is_finished)
         };
-        if let Some(following) = self.following.take_if(gone) {
-            following.end();
-        }
+        drop(self.following.take_if(gone));
         let leads =
             |own: Status| own.failed.is_none() && own.voters.contains(&name(self.me)) && own.leader.is_some();
         if self.own_status().is_some_and(leads) {
-            if let Some(following) = self.following.take() {
-                following.end();
-            }
+            self.following = None;
             return;
         }
         // Also where it has nothing new to say.
@@ -335,7 +327,7 @@ impl Machine {
                 return;
             }
         }
-        self.following.take().into_iter().for_each(Following::end);
+        self.following = None;
         let any = world.random(|random| random.permille(300).then(|| random.below(sources.len().max(1))));
         let source = any.and_then(|any| sources.get(any)).or(sources.last());
         let Some((from, (life, group, theirs))) =
@@ -366,9 +358,7 @@ fn dir() -> PathBuf {
 
 /// The first machine founds the group; the others are switched on.
 pub(super) async fn found(world: &Arc<World>, founder: usize, id: GroupId) {
-    for node in 0..NODES {
-        world.machines[node].lock().await.start(world).await;
-    }
+    start_all(world).await;
     let mut machine = world.machines[founder].lock().await;
     let config = machine.config(world, machine.disk.mount());
     let (port, view) = (world.wires.port(founder), machine.view.clone());

@@ -5,7 +5,7 @@ use super::Mutation;
 use super::ledger::{Content, Id, Voters};
 use super::message::Message;
 use super::node::{Disk, Part, Place, Role, Told};
-use super::world::{World, index};
+use super::world::{World, index, name};
 use gaggle_sched::quorum::assembly::{
     self, AssemblyRules, Claim, Contest, Decision, Mine, Muster, Seen, Situation,
 };
@@ -115,10 +115,10 @@ impl World<'_> {
                     could_be_quorate: facts.could_be_quorate,
                 });
                 let (alive, connected) = (self.is_alive(node, peer), self.is_connected(node, peer));
-                Some(Seen { peer: super::world::name(peer), alive, connected, group: claim })
+                Some(Seen { peer: name(peer), alive, connected, group: claim })
             })
             .collect();
-        let quorate = self.quorate(node).map(super::world::name);
+        let quorate = self.quorate(node).map(name);
         let members = self.count_members(node);
         let muster = self.muster(node, &others);
         let part = self.part(node);
@@ -143,7 +143,7 @@ impl World<'_> {
         });
         let (quiet_for_ms, up_for_ms) = (now_ms - process.live_since_ms, now_ms - process.started_ms);
         let rules = AssemblyRules::default();
-        let me = super::world::name(node);
+        let me = name(node);
         let mut situation = Situation {
             me: &me,
             quiet_for_ms,
@@ -182,13 +182,11 @@ impl World<'_> {
     fn muster(&self, node: usize, others: &[Seen]) -> Muster {
         let of = self.machines[node].process.as_ref().and_then(|process| process.of.as_ref());
         let known = of.zip(self.best_known(node));
-        known.map_or(Muster::Few, |(of, known)| {
-            Muster::of(&super::world::name(node), &of.group, &known.roster, others)
-        })
+        known.map_or(Muster::Few, |(of, known)| Muster::of(&name(node), &of.group, &known.roster, others))
     }
 
     fn found_first(&mut self, node: usize, why: &str) {
-        let group = format!("g{}{}", self.random.within(100, 100_000_000), super::world::name(node));
+        let group = format!("g{}{}", self.random.within(100, 100_000_000), name(node));
         let lineage = Rc::new(Lineage { group, epoch: self.random.within(1, 1 << 22) });
         self.note(node, || format!("founds {} at epoch {}: {why}", lineage.group, lineage.epoch));
         self.begin_group(node, None, lineage);
@@ -197,7 +195,7 @@ impl World<'_> {
     /// Begins a group of which this node is the only voter.
     pub(crate) fn begin_group(&mut self, node: usize, before: Option<Id>, lineage: Rc<Lineage>) {
         if let Some(other) = self.founders.insert((*lineage).clone(), node).filter(|other| *other != node) {
-            let other = super::world::name(other);
+            let other = name(other);
             self.violated("an epoch has one founder", format!("{lineage:?} was founded by {other} as well"));
         }
         if before.is_some() {
@@ -248,13 +246,8 @@ impl World<'_> {
         if let Some(view) = self.machines[node].process.as_ref().and_then(|process| process.view) {
             self.machines[node].disk.views = vec![view];
         }
-        if let Some(part) = self.machines[node].disk.part.take() {
-            if self.plan.remembers_votes && self.ledger.get(part.head).voters.names(node) {
-                self.machines[node].disk.gave_up.insert((*part.lineage).clone());
-            }
-            if self.plan.remembers_votes {
-                self.machines[node].disk.left_terms.insert((*part.lineage).clone(), part.term);
-            }
+        if self.machines[node].disk.part.is_some() {
+            self.drop_part_on_disk(node);
             self.note(node, || "drops its part in the electorate".into());
             // What a voter's log knew to be committed is in its view; that is kept from now on.
             self.save_view(node);
@@ -265,7 +258,7 @@ impl World<'_> {
         process.role = Role::Follower { leader: None };
     }
 
-    /// What of a part that ends with its process has to be remembered.
+    /// Removes a part's files, and keeps what has to be remembered of it.
     fn drop_part_on_disk(&mut self, node: usize) {
         let Some(part) = self.machines[node].disk.part.take().filter(|_| self.plan.remembers_votes) else {
             return;
@@ -381,16 +374,10 @@ impl World<'_> {
         if self.part(node).is_some() || self.ledger.get(view).lineage != lineage {
             return;
         }
-        let behind = self.process(node).view.is_none_or(|mine| {
-            let (mine, other) = (self.ledger.get(mine), self.ledger.get(view));
-            mine.lineage != other.lineage || mine.depth < other.depth
-        });
-        if behind {
-            self.set_view(node, view);
-        }
+        self.apply(node, view);
     }
 
-    /// Committed entries of this node's part reach its view.
+    /// Committed entries, of this node's part or of the voter that it follows, reach its view.
     pub(crate) fn apply(&mut self, node: usize, commit: Id) {
         let view = self.process(node).view;
         let entry = self.ledger.get(commit);
@@ -442,17 +429,16 @@ impl World<'_> {
         let candidates: Vec<Candidate> = peers
             .into_iter()
             .map(|peer| {
-                let known = &self.machines[node].process.as_ref().expect("it ticks").known[peer];
+                let process = self.machines[node].process.as_ref().expect("it ticks");
+                let known = &process.known[peer];
                 let facts = known.facts.as_ref();
                 let alive = peer == node || (self.is_alive(node, peer) && is_of(self, peer));
                 let leaving = match peer == node {
-                    true => {
-                        self.machines[node].process.as_ref().is_some_and(|me| me.leaving_since_ms.is_some())
-                    }
+                    true => process.leaving_since_ms.is_some(),
                     false => facts.is_some_and(|facts| facts.leaving),
                 };
                 Candidate {
-                    peer: super::world::name(peer),
+                    peer: name(peer),
                     alive,
                     connected: peer == node || self.is_connected(node, peer),
                     leaving,
@@ -467,11 +453,11 @@ impl World<'_> {
                 }
             })
             .collect();
-        let names: BTreeSet<String> = voters.now.iter().map(|peer| super::world::name(*peer)).collect();
+        let names: BTreeSet<String> = voters.now.iter().map(|peer| name(*peer)).collect();
         // Nodes' clocks begin anywhere: how long each is up is what it says, on a common scale in the daemon.
         let input = Input {
             now_ms: u64::MAX / 2,
-            me: &super::world::name(node),
+            me: &name(node),
             voters: &names,
             candidates: &candidates,
             swapped_ms: began_ms,
@@ -487,10 +473,8 @@ impl World<'_> {
     fn leave_if_due(&mut self, node: usize) {
         let now_ms = self.ms(node);
         let Some(since_ms) = self.process(node).leaving_since_ms else { return };
-        let named = self
-            .process(node)
-            .view
-            .is_some_and(|view| self.ledger.get(view).roster.names(&super::world::name(node)));
+        let named =
+            self.process(node).view.is_some_and(|view| self.ledger.get(view).roster.names(&name(node)));
         let votes = self.voters(node).is_some_and(|voters| voters.names(node));
         if (named || votes) && now_ms - since_ms < LEAVE_WITHIN_MS {
             return;

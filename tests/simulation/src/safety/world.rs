@@ -242,20 +242,19 @@ impl<'a> World<'a> {
     }
 
     pub(crate) fn send(&mut self, from: usize, to: usize, message: Message) {
-        let arrivals: Vec<Micros> = self.network.arrivals(from, to).collect();
-        self.stats.messages += 1;
-        for after in arrivals {
-            self.queue.after(after, Event::Arrives { from, to, message: message.clone() });
-        }
+        self.send_after(0, from, to, message);
     }
 
     /// The same, after something was brought to the disk.
     pub(crate) fn send_synced(&mut self, from: usize, to: usize, message: Message) {
         let flush = self.random.within(100, 12 * MS);
-        let arrivals: Vec<Micros> = self.network.arrivals(from, to).collect();
+        self.send_after(flush, from, to, message);
+    }
+
+    fn send_after(&mut self, delay: Micros, from: usize, to: usize, message: Message) {
         self.stats.messages += 1;
-        for after in arrivals {
-            self.queue.after(flush + after, Event::Arrives { from, to, message: message.clone() });
+        for after in self.network.arrivals(from, to) {
+            self.queue.after(delay + after, Event::Arrives { from, to, message: message.clone() });
         }
     }
 
