@@ -8,7 +8,7 @@ use gaggle_base::network::PodNetwork;
 use gaggle_base::web::Loopback;
 use gaggle_common::tasks;
 use gaggle_sched::controller::Controller;
-use gaggle_sched::runner::Lead;
+use gaggle_sched::scheduler::Lead;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::net::TcpListener;

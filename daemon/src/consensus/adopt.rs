@@ -12,7 +12,7 @@ use gaggle_base::documents::{DocumentError, Documents, Trouble, request_of};
 use gaggle_common::panics::contain_async;
 use gaggle_gossip::intent::{Beyond, Change, Heads, Intent, IntentError, Keeper, PrepareError};
 use gaggle_sched::controller::{Note, notes};
-use gaggle_sched::runner::Lead;
+use gaggle_sched::scheduler::Lead;
 use gaggle_sched::state::{Adopted, Expect, Expired, Key, Object, Propose, Revision, Seen, View, Write};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

@@ -16,7 +16,7 @@ use gaggle_gossip::transport::Transport;
 use gaggle_sched::controller::{Note, node};
 use gaggle_sched::quorum::roster::Roster;
 use gaggle_sched::raft;
-use gaggle_sched::runner::Lead;
+use gaggle_sched::scheduler::Lead;
 use gaggle_sched::state::{Key, Lineage, Object, Propose, Resource, View};
 use std::collections::BTreeSet;
 use std::path::PathBuf;

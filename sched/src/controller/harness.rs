@@ -6,7 +6,7 @@
 use super::node::{NodeConfig, NodeReport, reconcile_nodes};
 use super::pods;
 use super::{Controller, Note, Plan, Settings, controllers, deletion};
-use crate::scheduler::{Fencing, Round, schedule};
+use crate::scheduler::{Lead, Round, schedule};
 use crate::state::{Expect, Key, Revision, Store, Txn, Write, resource_of};
 use k8s_openapi::api::core::v1::{Pod, ResourceQuota};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -276,7 +276,7 @@ impl World {
     }
 
     pub(crate) fn schedule(&mut self) {
-        let fencing = Fencing { group: "g".into(), epoch: 1, term: 2 };
+        let fencing = Lead { group: "g".into(), epoch: 1, term: 2 };
         let run = |round: &mut Round| schedule(&self.store, &BTreeMap::new(), &fencing, &self.now, round);
         let revision = self.store.revision();
         self.anew.take_if(|(then, at, _)| *then != revision || *at != self.now);

@@ -13,6 +13,7 @@ pub use turn::{Origin, Planned, Proposal, Turn};
 
 use crate::controller::node::{NodeConfig, NodeReport};
 use crate::controller::{Note, Settings, notes};
+use crate::scheduler::Lead;
 use crate::state::{Propose, Store, Txn, View};
 use futures::StreamExt;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -24,18 +25,6 @@ use tokio::time::Instant;
 
 /// Transactions in flight at once; the group batches them.
 const PROPOSALS_IN_FLIGHT: usize = 128;
-
-/// The right to act, as the leader of a group in one term, with more than half of the roster behind it. Every write is
-/// checked against that once more when it is ordered; see [`crate::raft::Gate`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lead {
-    /// The Raft group's ID.
-    pub group: String,
-    /// The group's epoch.
-    pub epoch: u64,
-    /// The Raft term in which this node leads.
-    pub term: u64,
-}
 
 /// What the runner reads besides the store.
 #[derive(Clone)]

@@ -3,12 +3,11 @@
 //! Times are counted from when the turn began. Whoever calls brings the store, what gossip says and the wall clock, and
 //! says what became of each proposal.
 
-use super::Lead;
 use super::queue::Queue;
 use crate::claims;
 use crate::controller::node::{NodeConfig, NodeReport, reconcile_nodes};
 use crate::controller::{self, Controller, Note, Plan, Settings};
-use crate::scheduler::{self, Fencing, Round};
+use crate::scheduler::{self, Lead, Round};
 use crate::state::{Change, Expired, Key, Seen, Store, Txn, resource_of};
 use gaggle_common::panics::contain;
 use k8s_openapi::api::core::v1::{Event, Namespace, ResourceQuota, ServiceAccount};
@@ -63,7 +62,7 @@ pub struct Planned {
 
 /// The runner's state for one term of leadership: the controllers, their work queue and the timers.
 pub struct Turn {
-    fencing: Fencing,
+    fencing: Lead,
     controllers: Vec<Box<dyn Controller>>,
     queue: Queue,
     seen: Seen,

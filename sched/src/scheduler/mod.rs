@@ -66,8 +66,17 @@ pub const ATTEMPT: &str = "gaggle.dev/attempt";
 /// Writes per call: the rest is looked at again at once, with these committed.
 const WRITE_LIMIT: usize = 1000;
 
-/// Who binds: marked on every binding, so that an old leader's cannot win over a newer one's.
-pub type Fencing = crate::runner::Lead;
+/// A term in which this node leads its group with quorum. Every write is checked against it again at its commit (see
+/// [`crate::raft::Gate`]), and every binding is marked with it, so that an old leader's cannot win over a newer one's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lead {
+    /// The Raft group's ID.
+    pub group: String,
+    /// The group's epoch.
+    pub epoch: u64,
+    /// The Raft term in which this node leads.
+    pub term: u64,
+}
 
 /// Binds every pending pod that fits somewhere, by priority and then by fair shares, each seeing where
 /// the earlier ones went; says of the others why they do not fit. `images` are the images that each node has. Where that
@@ -75,7 +84,7 @@ pub type Fencing = crate::runner::Lead;
 pub fn schedule(
     store: &Store,
     images: &BTreeMap<String, BTreeSet<String>>,
-    fencing: &Fencing,
+    fencing: &Lead,
     now: &Time,
     round: &mut Round,
 ) -> Plan {
@@ -274,7 +283,7 @@ pub fn assign(value: &mut Value, pod: &Pod, node: &str, now: &Time) {
     put_condition(value, pod, "True", None, now);
 }
 
-fn bind(value: &mut Value, pod: &Pod, node: &str, fencing: &Fencing, now: &Time) {
+fn bind(value: &mut Value, pod: &Pod, node: &str, fencing: &Lead, now: &Time) {
     assign(value, pod, node, now);
     set(value, &["metadata", "annotations", GROUP], json!(fencing.group));
     let attempt = format!("{}.{}", fencing.epoch, fencing.term);

@@ -10,7 +10,7 @@ use super::host_paths::HostPaths;
 use super::inputs::{Blocked, Inputs, READS};
 use super::locality::{Applicant, Locality, PassedOver};
 use super::shares::Share;
-use super::{Fencing, NAME, Refusal, Scope, bind, explain, preempt, score};
+use super::{Lead, NAME, Refusal, Scope, bind, explain, preempt, score};
 use crate::controller::loaded::Loaded;
 use crate::controller::{Note, Plan};
 use crate::state::Store;
@@ -40,7 +40,7 @@ impl Placer<'_, '_> {
         pod: &Loaded<Pod>,
         demand: &Arc<Demand>,
         share: &Share,
-        fencing: &Fencing,
+        fencing: &Lead,
         plan: &mut Plan,
     ) -> Result<(), Refusal> {
         let Self { store, now, .. } = *self;

@@ -6,8 +6,8 @@ use crate::state::{Key, Object};
 use k8s_openapi::api::core::v1::Node;
 use proptest::prelude::*;
 
-pub(super) fn fencing() -> Fencing {
-    Fencing { group: "flock".into(), epoch: 3, term: 7 }
+pub(super) fn fencing() -> Lead {
+    Lead { group: "flock".into(), epoch: 3, term: 7 }
 }
 
 pub(super) fn node(world: &mut World, name: &str, cpu: &str, edit: impl FnOnce(&mut Value)) -> Key {

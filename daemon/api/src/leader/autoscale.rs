@@ -15,7 +15,7 @@ use gaggle_model::value::{int, text};
 use gaggle_model::{kinds, now};
 use gaggle_sched::autoscale::{self, Evaluation, History, Sample, TargetPod, Why};
 use gaggle_sched::controller::{Note, notes};
-use gaggle_sched::runner::Lead;
+use gaggle_sched::scheduler::Lead;
 use gaggle_sched::state::{Key, Object, Write, resource_of};
 use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use k8s_openapi::api::core::v1::Pod;

@@ -4,7 +4,7 @@ use super::super::adoption::object_key;
 use super::{DELAY, LOOK_EVERY, is_secret};
 use anyhow::Context;
 use gaggle_gossip::intent::{Heads, Intent};
-use gaggle_sched::runner::Lead;
+use gaggle_sched::scheduler::Lead;
 use gaggle_sched::state::{Adopted, Expect, Propose, View, Write};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

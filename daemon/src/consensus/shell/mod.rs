@@ -38,7 +38,7 @@ use gaggle_sched::quorum::founding::FoundingRules;
 use gaggle_sched::quorum::lease::LEASE_MS;
 use gaggle_sched::quorum::roster::Roster;
 use gaggle_sched::raft::{self, Group, Salvaged};
-use gaggle_sched::runner::Lead;
+use gaggle_sched::scheduler::Lead;
 use gaggle_sched::state::{Lineage, Resource, View};
 use saving::Saved;
 use std::collections::BTreeSet;

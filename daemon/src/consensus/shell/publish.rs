@@ -10,7 +10,7 @@ use gaggle_sched::quorum::assembly::Muster;
 use gaggle_sched::quorum::lease::LEASE_MS;
 use gaggle_sched::quorum::roster::Count;
 use gaggle_sched::raft::{self, Role};
-use gaggle_sched::runner::Lead;
+use gaggle_sched::scheduler::Lead;
 use std::str::FromStr;
 use std::time::Duration;
 use tokio::time::Instant;

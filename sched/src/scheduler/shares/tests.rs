@@ -1,7 +1,7 @@
 use super::*;
 use crate::controller::harness::World;
 use crate::scheduler::tests::{asking, node, place_of, why};
-use crate::scheduler::{Fencing, Round, schedule};
+use crate::scheduler::{Lead, Round, schedule};
 use k8s_openapi::api::batch::v1::Job;
 use proptest::prelude::*;
 use serde_json::json;
@@ -41,7 +41,7 @@ impl Lab {
 
     /// The pods that start, by name.
     fn schedule(&mut self) -> Vec<String> {
-        let fencing = Fencing { group: "g".into(), epoch: 1, term: 1 };
+        let fencing = Lead { group: "g".into(), epoch: 1, term: 1 };
         let plan = schedule(&self.world.store, &BTreeMap::new(), &fencing, &self.world.now, &mut self.round);
         plan.writes.iter().for_each(|txn| self.world.txn(txn.clone()));
         // The leader is called again for its own writes.

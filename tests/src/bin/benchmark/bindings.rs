@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use gaggle_sched::controller::Plan;
 use gaggle_sched::controller::node::{NodeConfig, NodeReport, reconcile_nodes};
-use gaggle_sched::scheduler::{Fencing, Round, schedule};
+use gaggle_sched::scheduler::{Lead, Round, schedule};
 use gaggle_sched::state::{Expect, Key, Store, Write};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -95,7 +95,7 @@ fn pass_over_nodes(store: &mut Store, reports: &[NodeReport]) -> Result<bool> {
 
 /// Returns the longest call of the scheduler, for which a leader would hold the store's lock.
 fn bind_all(store: &mut Store) -> Result<Duration> {
-    let fencing = Fencing { group: "group".into(), epoch: 1, term: 1 };
+    let fencing = Lead { group: "group".into(), epoch: 1, term: 1 };
     let mut round = Round::default();
     let mut longest = Duration::ZERO;
     loop {

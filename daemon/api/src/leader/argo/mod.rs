@@ -12,7 +12,7 @@ use gaggle_base::web::{Client, Loopback, Origin, Waiting};
 use gaggle_common::panics::contain_async;
 use gaggle_common::tasks;
 use gaggle_model::value::text;
-use gaggle_sched::runner::Lead;
+use gaggle_sched::scheduler::Lead;
 use gaggle_sched::state::{Key, Object, Store, Write};
 use gaggle_workflow::action;
 use gaggle_workflow::names::WORKFLOWS;
