@@ -198,7 +198,8 @@ ok institute 1..4 --volume second; says '1 done, 3 up to date'; never_says Warni
 "#;
 
 pub(super) const SKIM: &str = r#"
-claim; KUBECONFIG= gaggle image load $scratch/image.tar; image=gaggle-skim:1; push $image; cp $example/{skim,steps}.py .
+claim; KUBECONFIG= gaggle image load $scratch/image.tar; docker load -i $scratch/image.tar
+image=gaggle-skim:1; push $image; cp $example/{skim,steps}.py .
 skim() { map -o $1 --cpu 500m "$data"/*.root --include skim.py --include steps.py --reduce 'python3 steps.py merge {output} {inputs}' \
     -- python3 steps.py select {input} {output}.json; }
 map() { gaggle map "${cluster[@]}" --image $image "$@"; }
