@@ -8,12 +8,14 @@ pub(crate) mod network;
 pub(crate) mod pins;
 mod sub_path;
 pub(crate) mod tree;
+pub(crate) mod worker;
 
 pub(crate) use sub_path::find as find_sub_path;
 pub(crate) use sub_path::find_existing as find_existing_sub_path;
 
 use super::PodTokens;
 use super::spec::{Content, File, MessageFile, Source, TokenSpec, Volume};
+use nix::sys::statvfs::{FsFlags, statvfs};
 use std::borrow::Cow;
 use std::collections::HashSet;
 use std::ffi::OsString;
@@ -93,6 +95,13 @@ fn mode(path: &Path, mode: u32) -> Result<(), FileError> {
 fn private_dir(dir: &Path) -> Result<(), FileError> {
     let made = fs::DirBuilder::new().recursive(true).mode(0o711).create(dir);
     made.map_err(at("cannot make the directory", dir))
+}
+
+/// Whether the file system that has this directory, or will have it, is mounted without `noexec`.
+fn allows_programs(dir: &Path) -> bool {
+    let dir = std::path::absolute(dir).unwrap_or_default();
+    let found = dir.ancestors().find_map(|dir| statvfs(dir).ok());
+    !found.is_some_and(|found| found.flags().contains(FsFlags::ST_NOEXEC))
 }
 
 fn scratch(dir: &Path, group: Option<u32>) -> Result<(), FileError> {

@@ -23,10 +23,12 @@ mod required_paths;
 mod shell;
 pub mod spec;
 mod usage;
+mod workers;
 mod workflow;
 
 pub use engine::EngineError;
 use engine::{Caps, Docker, Engine, Facts, PodCgroup, Processes};
+pub use files::worker::can_run_workers;
 use gaggle_base::accounts::PodTokens;
 use gaggle_common::tasks;
 pub use hold::noted;
@@ -35,6 +37,7 @@ pub use images::{Asker as ImageAsker, Audience, ImageArchive, ImageOffer, ImageR
 pub use monitor::{Owner as UsageOwner, Pressure, Total, TotalsQuery};
 pub use mounts::local::local_volumes;
 pub use spec::{ApiPlace, TokenSpec};
+pub use workers::Queues;
 
 use futures::{FutureExt, StreamExt};
 use gaggle_base::network::PodNetwork;
@@ -147,6 +150,8 @@ pub struct Dependencies {
     pub storage: Option<Arc<dyn PodStorage>>,
     /// Without it, pods are on Docker's bridge.
     pub network: Option<Arc<dyn PodNetwork>>,
+    /// Without it, workers get no tasks.
+    pub queues: Option<Arc<dyn Queues>>,
 }
 
 /// A handle to the agent, whose loop runs until `stop`.
@@ -197,7 +202,8 @@ impl Agent {
     }
 
     fn start_with(config: AgentConfig, dependencies: Dependencies, connector: Connector) -> Self {
-        let Dependencies { view, current, heard, propose, peers, tokens, storage, network } = dependencies;
+        let Dependencies { view, current, heard, propose, peers, tokens, storage, network, queues } =
+            dependencies;
         let confinement = config.confinement;
         let looking = EngineState { problem: Some(LOOKING.to_owned()), ..EngineState::default() };
         let (engine_state_sender, engine_state) = watch::channel(looking);
@@ -255,6 +261,7 @@ impl Agent {
             dns_search: config.dns_search,
             api: config.api,
             network,
+            queues,
             tokens,
             view,
             current,

@@ -50,7 +50,19 @@ pub(crate) struct State {
     pub(crate) start_fails: Option<String>,
     /// The engine disconnects after starting a container whose name contains this, before it replies.
     pub(crate) goes_at_start: Option<String>,
+    /// The id of a container whose start completes just before all containers are next listed.
+    pub(crate) starts_at_list: Option<String>,
+    pub(crate) incarnation: Option<String>,
+    /// Every container's.
+    pub(crate) changes: Option<Vec<Change>>,
     next: u32,
+}
+
+impl State {
+    fn with_labels(&self, labels: &[(String, String)]) -> Vec<Found> {
+        let has = |found: &&Found| labels.iter().all(|(name, value)| found.labels.get(name) == Some(value));
+        self.containers.values().filter(has).cloned().collect()
+    }
 }
 
 #[derive(Clone)]
@@ -182,13 +194,27 @@ impl Engine for FakeEngine {
     }
 
     async fn list(&self, labels: &[(String, String)]) -> Result<Vec<Found>, EngineError> {
-        let state = self.here()?;
-        let has = |found: &&Found| labels.iter().all(|(name, value)| found.labels.get(name) == Some(value));
-        Ok(state.containers.values().filter(has).cloned().collect())
+        let mut state = self.here()?;
+        if let Some(id) = state.starts_at_list.take() {
+            state.containers.get_mut(&id).unwrap().state = RunState::Running { started_at: Timestamp::now() };
+        }
+        Ok(state.with_labels(labels))
+    }
+
+    async fn incarnation(&self) -> Result<Option<String>, EngineError> {
+        Ok(self.state().incarnation.clone())
+    }
+
+    async fn network_namespace(&self, _: &str) -> io::Result<std::fs::File> {
+        std::fs::File::open("/dev/null")
+    }
+
+    async fn changes(&self, id: &str) -> Result<Vec<Change>, EngineError> {
+        self.here()?.changes.clone().ok_or_else(|| EngineError::NotFound(id.into()))
     }
 
     async fn running(&self, labels: &[(String, String)]) -> Result<Vec<Running>, EngineError> {
-        let mut found = self.list(labels).await?;
+        let mut found = self.here()?.with_labels(labels);
         found.retain(|found| matches!(found.state, RunState::Running { .. }));
         Ok(found.into_iter().map(|found| Running { id: found.id, labels: found.labels }).collect())
     }

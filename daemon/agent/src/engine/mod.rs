@@ -16,6 +16,7 @@ pub(crate) use pause::pause_image;
 
 use futures::stream::BoxStream;
 use gaggle_base::pods::{ByteStream, Process, Stdio};
+use gaggle_worker::protocol::Change;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -474,6 +475,8 @@ pub trait Engine: Send + Sync + 'static {
     async fn written(&self, _id: &str) -> Result<u64, EngineError> {
         Ok(0)
     }
+    /// How a container's root file system differs from its image.
+    async fn changes(&self, id: &str) -> Result<Vec<Change>, EngineError>;
     /// Where images and containers are on this machine.
     fn data_root(&self) -> Option<std::path::PathBuf> {
         None

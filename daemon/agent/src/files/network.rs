@@ -1,9 +1,8 @@
 //! The files in `/etc` that describe a pod's network, and the gate that holds a container's command back until that
 //! network exists. Docker provides neither for a container whose network it does not set up.
 
-use super::{FileError, at, mode, private_dir};
+use super::{FileError, allows_programs, at, mode, private_dir};
 use crate::engine::{ContainerSpec, Mount};
-use nix::sys::statvfs::{FsFlags, statvfs};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -68,7 +67,7 @@ pub(crate) fn mount(pod_dir: &Path, container: &mut ContainerSpec) {
 
 /// Whether containers can run a gate that is below this directory.
 pub(crate) fn can_run_gate(agent_dir: &Path) -> bool {
-    !GATE.is_empty() && !statvfs(agent_dir).is_ok_and(|found| found.flags().contains(FsFlags::ST_NOEXEC))
+    !GATE.is_empty() && allows_programs(agent_dir)
 }
 
 pub(crate) fn gate(pod_dir: &Path) -> PathBuf {

@@ -15,6 +15,7 @@ use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -61,6 +62,8 @@ pub(crate) struct Entry {
     pub volumes: VolumeState,
     pub workflow: TaskState,
     pub control: Control,
+    /// The ids of the containers that have a worker's sockets. Those close when this is dropped.
+    pub workers: Option<watch::Sender<Vec<String>>>,
 }
 
 impl Entry {

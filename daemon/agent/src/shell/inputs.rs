@@ -10,7 +10,7 @@ use super::reports::{Listing, Report, Source};
 use super::state::{Linked, Shell};
 use super::work::KILLED;
 use crate::EngineState;
-use crate::engine::{EngineError, EngineEvent, Exit, Found, Image, RunState, WAS_STOPPED};
+use crate::engine::{EngineError, EngineEvent, Exit, Found, Image, ROUTED_ADDRESS, RunState, WAS_STOPPED};
 use crate::identity::{Observed, Role};
 use crate::planner::{Hook, ImageIndex, PodNote, note_for};
 use crate::spec::PullSpec;
@@ -174,8 +174,9 @@ impl Shell {
     }
 
     fn started(&mut self, id: String, labels: BTreeMap<String, String>, at: Timestamp) {
-        // A solo container has started once its gate is open, which its task reports.
-        if is_solo(&labels) || !self.known(&id, labels, RunState::Created) {
+        // A sandbox or solo container in the pod network has started once it is attached, which its task reports. If an earlier
+        // daemon asked for the start, no task does, and it is replaced.
+        if labels.contains_key(ROUTED_ADDRESS) || !self.known(&id, labels, RunState::Created) {
             return;
         }
         let Some(entry) = self.entry_of(&id) else { return };

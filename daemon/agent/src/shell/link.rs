@@ -53,10 +53,10 @@ async fn list(
     }
     let executor = executor_for(engine.clone());
     executor.reset_placeholders().await?;
-    executor.reattach().await?;
     let owner = &executor.owner;
     let mut containers = Vec::new();
-    for found in engine.list(&owner.labels()).await? {
+    for mut found in engine.list(&owner.labels()).await? {
+        executor.reattach(&mut found).await?;
         containers.extend(executor.restore_placeholder(&found));
         let Some(mut observed) = owner.recognise(found) else { continue };
         if let RunState::Exited(exit) = observed.state.clone() {

@@ -37,6 +37,7 @@ mod starts;
 mod state;
 mod subject;
 mod work;
+mod workers;
 mod workflow;
 mod writes;
 

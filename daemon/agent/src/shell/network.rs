@@ -3,7 +3,7 @@
 use super::placeholders::{Mark, Reservation, is_solo};
 use super::state::Shell;
 use super::work::Executor;
-use crate::engine::{ContainerSpec, Engine, EngineError, Network, ROUTED_ADDRESS, RunState};
+use crate::engine::{ContainerSpec, Engine, EngineError, Found, Network, ROUTED_ADDRESS, RunState};
 use crate::files::network::open_gate;
 use crate::identity::{self, pod_and_role};
 use crate::planner::Action;
@@ -128,20 +128,25 @@ impl Executor {
         self.engine.stop(id, Duration::ZERO).await
     }
 
-    /// Attaches the sandboxes of an earlier run: it may have crashed midway, or removed the network.
-    pub(super) async fn reattach(&self) -> Result<(), EngineError> {
-        if self.network.is_none() {
+    /// Attaches a listed sandbox or solo container if it runs: an earlier daemon may have crashed midway, or removed the network.
+    ///
+    /// The loop must get the same listing. In a later one, the engine may have completed a start that nothing would attach.
+    pub(super) async fn reattach(&self, found: &mut Found) -> Result<(), EngineError> {
+        if self.network.is_none() || !matches!(found.state, RunState::Running { .. }) {
             return Ok(());
         }
-        for running in self.engine.running(&self.owner.labels()).await? {
-            let attached = self.attach(&running.id, &running.labels).await;
-            let solo = pod_and_role(&running.labels).filter(|_| is_solo(&running.labels));
-            match attached.and_then(|()| solo.map_or(Ok(()), |(pod, _)| Ok(open_gate(&self.pod_dir(&pod))?)))
-            {
-                Err(error) if error.is_unreachable() => return Err(error),
-                Err(error) => tracing::warn!(%error, container = running.id, "a pod gets a new sandbox"),
-                Ok(()) => {}
+        let attached = self.attach(&found.id, &found.labels).await;
+        let solo = pod_and_role(&found.labels).filter(|_| is_solo(&found.labels));
+        match attached.and_then(|()| solo.map_or(Ok(()), |(pod, _)| Ok(open_gate(&self.pod_dir(&pod))?))) {
+            Err(error) if error.is_unreachable() => return Err(error),
+            Err(error) => {
+                tracing::warn!(%error, container = found.id, "a pod gets a new sandbox");
+                // If this fails, an event tells that it has stopped.
+                if let Ok(stopped) = self.engine.inspect(&found.id).await {
+                    *found = stopped;
+                }
             }
+            Ok(()) => {}
         }
         Ok(())
     }

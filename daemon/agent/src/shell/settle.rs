@@ -128,6 +128,7 @@ impl Shell {
         entry.memory.status = Some(plan.status);
         entry.memory.ending_since = plan.ending_since;
         entry.wake_at = plan.wake_at;
+        self.serve_worker(uid, &wanted.pod, &plan.actions);
         self.act(uid, plan.actions, now);
         // Outputs come first: they may be files in a shared volume.
         if drain && awaits_outputs {

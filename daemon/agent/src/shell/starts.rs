@@ -37,7 +37,7 @@ impl Executor {
         needs: Needs,
         (upkeep, mounts): (&Arc<Upkeep>, &PodMounts),
     ) {
-        let Needs { mut sub_paths, message, image_user } = needs;
+        let Needs { mut sub_paths, message, image_user, is_worker } = needs;
         let attached = mounts.attach(pod, &mut spec, &mut volumes, &mut sub_paths);
         let _held = match mounts.cancel.run_until_cancelled(attached).await {
             Some(Ok(held)) => held,
@@ -106,6 +106,11 @@ impl Executor {
         let nested = tokio::task::spawn_blocking(move || files::nested::create(&all, &read_only)).await;
         if let Err(error) = nested.unwrap_or_else(|error| Err(error.into())) {
             let why = format!("cannot create a mount point inside another volume: {error}");
+            return self.refused(pod, Some(name), CREATE_ERROR, why).await;
+        }
+        // After the inputs are placed, so that none is written into a file that all workers share.
+        if is_worker && let Err(why) = self.mount_worker(pod, &mut spec).await {
+            self.note(pod, PodNote::warning("FailedMount", why.clone())).await;
             return self.refused(pod, Some(name), CREATE_ERROR, why).await;
         }
         self.settle_propagation(pod, &mut spec).await;
@@ -180,6 +185,14 @@ impl Executor {
         Err(NotMade::Config(SpecError::Invalid(format!(
             "the node is confined, and the image has the reserved label {name}; build the image without it"
         ))))
+    }
+
+    async fn mount_worker(&self, pod: &PodId, spec: &mut ContainerSpec) -> Result<(), String> {
+        let agent_dir = self.dir.clone();
+        let pod_dir = self.pod_dir(pod);
+        let installed = tokio::task::spawn_blocking(move || files::worker::install(&agent_dir, &pod_dir));
+        spec.mounts.push(installed.await.map_err(|error| error.to_string())?.map_err(|error| error.full())?);
+        Ok(())
     }
 
     async fn settle_propagation(&self, pod: &PodId, spec: &mut ContainerSpec) {

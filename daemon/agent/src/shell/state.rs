@@ -17,7 +17,7 @@ use crate::images::Builds;
 use crate::mounts::Mounter;
 use crate::planner::ImageIndex;
 use crate::spec::{ApiPlace, Desktop, PullSpec};
-use crate::{EngineState, ImagePeers, PodTokens};
+use crate::{EngineState, ImagePeers, PodTokens, Queues};
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
 use gaggle_base::network::PodNetwork;
@@ -45,6 +45,7 @@ pub(crate) struct Inputs {
     pub api: Option<ApiPlace>,
     pub tokens: Arc<dyn PodTokens>,
     pub network: Option<Arc<dyn PodNetwork>>,
+    pub queues: Option<Arc<dyn Queues>>,
     pub view: View,
     pub current: watch::Receiver<bool>,
     /// The owner wants the node back.

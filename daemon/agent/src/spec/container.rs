@@ -29,6 +29,8 @@ pub struct Needs {
     pub(crate) message: MessageFile,
     /// `None` if the image's user is irrelevant.
     pub(crate) image_user: Option<ImageUser>,
+    /// It gets the worker's program and sockets.
+    pub(crate) is_worker: bool,
 }
 
 /// What to create for a container in the sandbox `sandbox_id`, and what it needs.
@@ -87,7 +89,8 @@ pub(crate) fn container(
     resources::apply(context, container, &mut spec);
     secure(&mut spec, pod.security_context.as_ref(), container);
     spec.options = super::options::options(context, container, restart_count)?;
-    Ok((spec, Needs { sub_paths, message, image_user }))
+    let is_worker = super::is_worker(context.pod, &container.name);
+    Ok((spec, Needs { sub_paths, message, image_user, is_worker }))
 }
 
 fn mounts(

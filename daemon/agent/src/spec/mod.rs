@@ -103,5 +103,12 @@ pub(crate) fn is_workflow_step(pod: &Pod) -> bool {
     pod.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(NODE_NAME))
 }
 
+/// Whether this container of the pod gets the worker's program and sockets.
+pub(crate) fn is_worker(pod: &Pod, container: &str) -> bool {
+    let annotation = pod.metadata.annotations.as_ref().and_then(|all| all.get(gaggle_worker::WORKER));
+    annotation.is_some_and(|value| value == "true")
+        && pod.spec.iter().flat_map(|spec| &spec.containers).any(|main| main.name == container)
+}
+
 #[cfg(test)]
 mod tests;

@@ -63,6 +63,7 @@ impl Group {
             tokens: Arc::new(NoTokens),
             storage: None,
             network: None,
+            queues: None,
         }
     }
 

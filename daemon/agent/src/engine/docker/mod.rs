@@ -2,6 +2,7 @@
 
 mod archives;
 mod cgroup;
+mod changes;
 mod containerd;
 mod control;
 mod copies;
@@ -41,6 +42,7 @@ use bollard::query_parameters::{
 use futures::TryFutureExt;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use gaggle_base::pods::{ByteStream, Process, Stdio};
+use gaggle_worker::protocol::Change;
 use hyper::body::Bytes;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::HashMap;
@@ -325,6 +327,11 @@ impl Engine for Docker {
 
     async fn written(&self, id: &str) -> Result<u64, EngineError> {
         self.layer_bytes(id).await
+    }
+
+    async fn changes(&self, id: &str) -> Result<Vec<Change>, EngineError> {
+        let listed = self.client.container_changes(id).await.map_err(self.error_of())?;
+        Ok(changes::translate(&listed.unwrap_or_default()))
     }
 
     fn data_root(&self) -> Option<std::path::PathBuf> {

@@ -5,11 +5,13 @@ mod confinement;
 mod hooks;
 mod identities;
 mod images;
+mod network;
 mod ownership;
 mod pods;
 mod pressure;
 mod starts;
 mod volumes;
+mod workers;
 mod yielding;
 
 use super::group::{Group, NODE, NoPeers, within};
@@ -45,7 +47,8 @@ fn bench_as(confinement: Confinement, peers: Arc<dyn ImagePeers>) -> Bench {
     let dir = tempfile::tempdir().unwrap();
     let ((current, _), (heard, _)) = (watch::channel(true), watch::channel(boottime_ms()));
     let storage = Arc::new(volumes::FakeStorage::new());
-    let agent = start(&group, &engine, &dir, (&current, &heard), peers, storage.clone(), confinement);
+    let dependencies = group.dependencies(current.subscribe(), heard.subscribe(), peers);
+    let agent = start(&engine, &dir, dependencies, storage.clone(), confinement);
     Bench { confinement, group, engine, agent, current, heard, dir, storage }
 }
 
@@ -54,11 +57,9 @@ fn bench() -> Bench {
 }
 
 fn start(
-    group: &Group,
     engine: &FakeEngine,
     dir: &tempfile::TempDir,
-    (current, heard): (&watch::Sender<bool>, &watch::Sender<u64>),
-    peers: Arc<dyn ImagePeers>,
+    dependencies: crate::Dependencies,
     storage: Arc<volumes::FakeStorage>,
     confinement: Confinement,
 ) -> Agent {
@@ -72,21 +73,18 @@ fn start(
         }
         .boxed()
     });
-    let dependencies = group.dependencies(current.subscribe(), heard.subscribe(), peers);
     Agent::start_with(config, crate::Dependencies { storage: Some(storage), ..dependencies }, connector)
 }
 
 impl Bench {
     fn restart(&mut self) {
-        self.agent = start(
-            &self.group,
-            &self.engine,
-            &self.dir,
-            (&self.current, &self.heard),
-            Arc::new(NoPeers),
-            self.storage.clone(),
-            self.confinement,
-        );
+        self.restart_with(|usual| usual);
+    }
+
+    fn restart_with(&mut self, change: impl FnOnce(crate::Dependencies) -> crate::Dependencies) {
+        let usual =
+            self.group.dependencies(self.current.subscribe(), self.heard.subscribe(), Arc::new(NoPeers));
+        self.agent = start(&self.engine, &self.dir, change(usual), self.storage.clone(), self.confinement);
     }
 
     async fn until_engine(&self, what: &str, wanted: impl Fn(&FakeEngine) -> bool) {
