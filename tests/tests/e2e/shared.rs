@@ -64,8 +64,14 @@ fn map_failures_and_records() {
 }
 
 #[test]
-fn map_in_batches() {
-    share(1, scenarios![commands::map::batch::batches_give_each_task_its_own_result]);
+fn map_in_workers() {
+    share(
+        1,
+        scenarios![
+            commands::map::workers::each_task_has_its_own_result,
+            commands::map::workers::the_queue_retries_shares_and_writes_little
+        ],
+    );
 }
 
 #[test]

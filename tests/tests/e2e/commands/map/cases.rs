@@ -115,7 +115,7 @@ ok env -u GAGGLE_DATA_DIR KUBECONFIG=$PWD/config gaggle get nodes; says d2
 exits 1 env -u GAGGLE_DATA_DIR KUBECONFIG=$PWD/config gaggle pause; says --kubeconfig
 "#;
 
-/// A task outlasts its terminated workflow, and then a batch its deleted one, because their process 1 is stopped.
+/// A task outlasts its terminated workflow, and then a worker its deleted one, because their process 1 is stopped.
 const OUTLASTING: &str = r#"
 hang() { start -o out --cpu 100m --on kubernetes.io/hostname=d1 --param n=4322 "$@" -- sleep {n}; }
 hold() {
@@ -132,14 +132,15 @@ hang; release; soon says 'workflow map-'; interrupt
 
 /// Both commands have found no related workflow by the time that they wait for the lock.
 const AT_ONCE: &str = r#"
-for options in '' '--batch 1'; do
+for case in 2: '1:--batch 1 --parallel 1'; do
+    options=${case#*:}
     kubectl create -f - <<< '{"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "gaggle-map-submit"}}'
     run() { map -o $1 $options --param n=1,2 -- sh -c "echo $options {n}; head -c8 /dev/urandom" > $1.log 2>&1; }
     start -o out --param n=7 -- echo {n}; soon says 'waiting for another'; interrupt; lists leases gaggle-map-submit
     before=$(pods); rm -f ?.log; run a & a=$!; run b & b=$!
     for log in a.log b.log; do soon grep 'waiting for another' $log; done
     kubectl delete lease gaggle-map-submit; wait $a; wait $b; cat ?.log
-    [ $(pods) = $((before + 2)) ]; [ -s a/n-2 ]; diff -r a b; no lists leases gaggle-map-submit
+    [ $(pods) = $((before + ${case%:*})) ]; [ -s a/n-2 ]; diff -r a b; no lists leases gaggle-map-submit
 done
 "#;
 

@@ -1,6 +1,5 @@
 //! `gaggle map` on generated files.
 
-pub(crate) mod batch;
 pub(crate) mod cases;
 mod faults;
 mod in_place;
@@ -15,6 +14,7 @@ mod pipeline;
 mod root;
 mod software;
 mod storage;
+pub(crate) mod workers;
 
 use super::{script, scripts};
 use anyhow::Result;

@@ -3,13 +3,26 @@
 use super::cases::run;
 use gaggle_lab::bench::on_bench;
 
+/// `is_waiting`: the cluster knows of the task whose input is missing. `ran_once`: no task was repeated.
+const PODS: &str = r#"
+options=
+is_waiting() { lists 'pods -o yaml' 'does not exist yet'; }
+ran_once() { [ $(pods) = 2 ]; }
+"#;
+
+const WORKERS: &str = r#"
+options='--batch 1'
+is_waiting() { lists 'workflows -o jsonpath={.items[0].status.progress}' '^1/2$'; }
+ran_once() { [ $(gaggle get workflows -o name | wc -l) = 1 ] && [ $(gaggle workflow logs @latest | grep -c '== [ab]$') = 2 ]; }
+"#;
+
 /// On the slow link, the large file would take minutes.
 const BEGIN: &str = r#"
 echo 1 > a; head -c 300MB /dev/urandom > b
 start -o out $options a b -- md5sum {input}
 has_result() { for minute in 1 2; do soon test -s out/a && return; done; }
 has_result; no sh -c 'gaggle volume ls -R gaggle-map:inputs | grep /b$'
-soon sh -c 'gaggle get pods -o yaml | grep "does not exist yet"'
+soon is_waiting
 kill -KILL $run
 "#;
 
@@ -18,7 +31,7 @@ kill -KILL $run
 const CONTINUE: &str = r#"
 sums() { map -o out $options a b -- md5sum {input}; }
 is_settled() { [ $(($(date +%s) - $(stat -c %Z b))) -gt 3 ]; }; soon is_settled
-ok sums; says 'following it' '0 failed'; [ $(pods) = 2 ]
+ok sums; says 'following it' '0 failed'; ran_once
 [ "$(cut -c-32 out/a out/b)" = "$(md5sum a b | cut -c-32)" ]
 key() { map --dry-run -o out b -- md5sum {input} | grep inputs/; }
 note=$(echo ~/.cache/gaggle/hashes/*)
@@ -26,9 +39,9 @@ ln -sf "$(readlink $note | sed 's/[^ ]*$/00000000000000000000/')" $note; key | g
 touch -r b then; printf x | dd of=b conv=notrunc; touch -r then b; key | no grep /00000000000000000000/
 "#;
 
-fn kill_during_upload(options: &str) {
+fn kill_during_upload(functions: &str) {
     on_bench(2, |bench| {
-        let script = |text| run(bench.desktop(1), &[("pipeline", &format!("options='{options}'{text}"))]);
+        let script = |text| run(bench.desktop(1), &[("pipeline", &format!("{functions}{text}"))]);
         bench.up()?;
         bench.shape_links(20)?;
         script(BEGIN)?;
@@ -39,10 +52,10 @@ fn kill_during_upload(options: &str) {
 
 #[test]
 fn full_map_starts_tasks_during_the_upload_and_resumes_it() {
-    kill_during_upload("");
+    kill_during_upload(PODS);
 }
 
 #[test]
-fn full_map_starts_batches_during_the_upload_and_resumes_it() {
-    kill_during_upload("--batch 1");
+fn full_map_starts_workers_during_the_upload_and_resumes_it() {
+    kill_during_upload(WORKERS);
 }

@@ -29,7 +29,7 @@ edit=third; ok sum -o auto --batch auto --parallel 1; says '40 done'; cat auto/*
 [ -z "$(gaggle volume ls -o json gaggle-map:pins | grep path)" ]
 
 # Another volume needs the room, and the leader evicts the inputs for it. No result goes.
-# Only the last batch, of four inputs, is sure to be there: the one before may have made room for it.
+# Only the inputs of the last few tasks are sure to be there: the earlier ones may have made room for them.
 cached() { gaggle volume results -o json | python3 -c 'import json, sys; print(json.load(sys.stdin)["cached"]["bytes"] >> 20)'; }
 gaggle volume create other; before=$(cached); [ $before -ge 40 ]
 # With 65% of the room taken, 30 MiB of inputs are still above the 80% at which they go. The room depends on the nodes' other files.
