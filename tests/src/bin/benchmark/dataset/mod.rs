@@ -2,6 +2,7 @@
 
 mod in_place;
 mod packages;
+mod queue;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
@@ -44,9 +45,12 @@ pub(crate) struct Arguments {
     /// Repeats each measured run, and cuts a node's power when a third of it is done. The baselines keep all nodes.
     #[arg(long)]
     lose_node: bool,
-    /// The number of files in the second run of `many`.
-    #[arg(long, default_value_t = 10 * MANY_FILES, value_parser = clap::value_parser!(u64).range(1..))]
+    /// The number of files in the last run of `many`.
+    #[arg(long, default_value_t = 10 * MANY_FILES, value_parser = clap::value_parser!(u64).range(10..))]
     files: u64,
+    /// The number of nodes in the second run of `wide`.
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u16).range(4..))]
+    nodes: u16,
     /// What to measure; by default everything.
     parts: Vec<Part>,
 }
@@ -72,8 +76,12 @@ enum Part {
     Tiny,
     /// 64 files of 16 MiB as in `large`, again with another command, with `--batch auto`.
     Batched,
-    /// 5,000 and then `--files` tiny files on three nodes, with `--batch auto`.
+    /// The files of `tiny`, with `--batch auto`.
+    Few,
+    /// 5,000 tiny files, a tenth of `--files`, and `--files` on three nodes, with `--batch auto`.
     Many,
+    /// 1,000 tiny tasks on three nodes and then on `--nodes`, with `--batch auto`.
+    Wide,
     /// uproot reads 3 of 100 branches on a node without a copy.
     Branches,
     /// The scale model: uproot reads 5 of 100 branches in place, on one node and on four.
@@ -97,7 +105,9 @@ pub(crate) fn main(arguments: Arguments) -> Result<()> {
             Part::Large => (4, large),
             Part::Tiny => (3, tiny),
             Part::Batched => (4, batched),
-            Part::Many => (3, many),
+            Part::Few => (3, queue::few),
+            Part::Many => (3, queue::many),
+            Part::Wide => (arguments.nodes.into(), queue::wide),
             Part::Branches => (3, branches),
             Part::Scale => (4, in_place::scale),
             Part::Whole => (1, in_place::whole),
@@ -329,36 +339,6 @@ fn batched(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>> {
             ("  TaskVine, seconds", vine[1]),
             ("  relative to TaskVine", second.seconds / vine[1]),
             ("  MiB sent", second.sent_mib),
-        ])
-    })
-}
-
-fn many(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>> {
-    make_files(bench, MANY_FILES, TINY_BYTES)?;
-    let vine = taskvine(bench, &arguments.peers, &["md5sum"])?;
-    bench.up()?;
-    arguments.each_case(|fault| {
-        make_files(bench, MANY_FILES, TINY_BYTES)?;
-        let few = map(bench, BATCH, "md5sum", fault)?;
-        restore(bench)?;
-        make_files(bench, arguments.files, TINY_BYTES)?;
-        let many = map(bench, BATCH, "sha1sum", fault)?;
-        let on = bench.desktops().iter().filter(|node| node.is_on());
-        let daemons = on.map(peak_kib).collect::<Result<Vec<_>>>()?;
-        Ok(vec![
-            ("5,000 tiny files in batches, seconds", few.seconds),
-            ("  TaskVine without containers, seconds", vine[0]),
-            ("  rate relative to TaskVine", vine[0] / few.seconds),
-            ("more such files, seconds", many.seconds),
-            (
-                "  time per file, relative to 5,000",
-                many.seconds / few.seconds * MANY_FILES as f64 / arguments.files as f64,
-            ),
-            ("  peak MB of the client", many.client_kib * 1024.0 / 1e6),
-            (
-                "  peak MB of the largest daemon",
-                daemons.into_iter().max().unwrap_or_default() as f64 * 1024.0 / 1e6,
-            ),
         ])
     })
 }
