@@ -1,6 +1,7 @@
-//! Command lines give the same result directly, in a pod and in a batch. Otherwise the task fails with the cause, or is marked.
+//! Command lines give the same result directly, in a pod, in a worker and in a batch. Otherwise the task fails with the
+//! cause, or is marked. The worker's own tests have more tasks that leave something behind.
 
-use super::sandbox::{Ended, Image, contents, install, run_in, write};
+use super::sandbox::{BATCH, Ended, Image, Place, WORKERS, contents, install, run_in, write};
 use super::{plan_of, spec_of};
 use crate::plan::{Kind, Mark, Pods};
 use std::fs::{self, File};
@@ -50,17 +51,31 @@ const LITTERING: [&str; 5] = [
     "set -C; cat {input} > new && cat new",
 ];
 
-/// The task of the input `f`, which a batch runs after that of `earlier`.
+/// The scripts of a task's own pod are the same in Workflows and Jobs, so each shell takes one kind.
+fn own_pod(shell: &str) -> Place {
+    (if shell == "dash" { Kind::Job } else { Kind::Workflow }, Pods::Tasks)
+}
+
+/// The task's own pod comes first.
 fn in_pods(shell: &'static str, inputs: &[&str], options: &[&str], command: &[&str]) -> Vec<Ended> {
+    in_places(&[own_pod(shell), WORKERS, BATCH], shell, inputs, options, command)
+}
+
+/// The task of the input `f`, which a worker or a batch runs after that of `earlier`.
+fn in_places(
+    places: &[Place],
+    shell: &'static str,
+    inputs: &[&str],
+    options: &[&str],
+    command: &[&str],
+) -> Vec<Ended> {
     let dir = tempfile::tempdir().unwrap();
     write(&dir.path().join("f"), INPUT);
     write(&dir.path().join("earlier"), "other,1\n");
     let paths: Vec<_> = inputs.iter().map(|name| format!("{}/{name}", dir.path().display())).collect();
     let words = [options, &["-o", "out", "--"], command].concat();
     let spec = &spec_of(paths.iter().map(String::as_str).chain(words));
-    // Workflows and Jobs share these scripts, so each shell takes one kind.
-    let kind = if shell == "dash" { Kind::Job } else { Kind::Workflow };
-    run_in(&[kind], Image { shell, is_writable: true }, spec, &plan_of(spec).unwrap())
+    run_in(places, Image { shell, is_writable: true }, spec, &plan_of(spec).unwrap())
 }
 
 /// It waits until every process has closed standard error.
@@ -86,10 +101,15 @@ fn directly(shell: &str, words: &[&str]) -> String {
 fn compare(shell: &'static str) {
     let substitution =
         (shell != "dash").then_some("tee >(sleep 0.3; wc -c > {output}.size) < {input} > {output}");
-    let plain = LINES.into_iter().chain(substitution).map(|line| (line, &[][..]));
-    for (line, options) in plain.chain(LITTERING.map(|line| (line, &["--clean-workdir"][..]))) {
-        let expected = directly(shell, &["sh", "-c", line]);
-        for Ended { place, outcome, facts } in in_pods(shell, &["f", "earlier"], options, &["sh", "-c", line])
+    for line in LINES.into_iter().chain(substitution).chain(LITTERING) {
+        let command = ["sh", "-c", line];
+        let expected = directly(shell, &command);
+        let run = |places: &[Place], options: &[&str]| {
+            in_places(places, shell, &["f", "earlier"], options, &command)
+        };
+        let tidying = Vec::from_iter(LITTERING.contains(&line).then_some("--clean-workdir"));
+        for Ended { place, outcome, facts } in
+            run(&[own_pod(shell), WORKERS], &[]).into_iter().chain(run(&[BATCH], &tidying))
         {
             assert!(
                 outcome.as_ref() == Ok(&expected),
@@ -154,7 +174,9 @@ fn check_marks(shell: &'static str) {
         ("[ -e /tmp/ready ] || { echo 1 > tool; : > /tmp/ready; }; cat tool {input}", Some(Mark::FoundFiles)),
         ("cat {input} >> given; cat given", Some(Mark::FoundFiles)),
     ] {
-        for Ended { place, outcome, facts } in in_pods(shell, &["f", "earlier"], &[], &["sh", "-c", line]) {
+        let ended = in_pods(shell, &["f", "earlier"], &[], &["sh", "-c", line]);
+        assert_eq!(ended[1].outcome, ended[0].outcome, "{line}: a worker differs from a new container");
+        for Ended { place, outcome, facts } in ended {
             assert!(outcome.is_ok(), "{line} in {place:?}: {outcome:?}");
             let expected = expected.filter(|mark| *mark != Mark::FoundFiles || place.1 == Pods::Batches);
             for mark in [Mark::WroteErrors, Mark::Silent, Mark::FoundFiles, Mark::NoLog] {

@@ -1,8 +1,7 @@
-//! The same tasks through the pods of Workflows and Jobs, alone and in a batch, under each shell.
+//! The same tasks through the pods of Workflows and Jobs, alone, in a batch and in a worker, under each shell.
 
-use super::sandbox::{Ended, Image, reduce, run_in, write};
+use super::sandbox::{EVERY_PLACE, Ended, Image, reduce, run_in, write};
 use super::{plan_of, spec_of};
-use crate::plan::Kind;
 
 const ODD: &str = "a 'b' $(c) \\0101 {{d}} %s é";
 /// The input's name and content, options, the command, and the outcome. `@` is the directory of the input, which
@@ -100,7 +99,7 @@ fn run_cases(shell: &'static str) {
         );
         let plan = &plan_of(spec).unwrap();
         for Ended { place, outcome: found, .. } in
-            run_in(&[Kind::Workflow, Kind::Job], Image { shell, is_writable: false }, spec, plan)
+            run_in(&EVERY_PLACE, Image { shell, is_writable: false }, spec, plan)
         {
             let is_right = match (&found, expected) {
                 (Ok(found), Ok(expected)) => *found == large(expected),

@@ -1,0 +1,106 @@
+//! Keeps a task's result: one small file in the journal, and anything else in the task's directory of the volume.
+
+use crate::ledger::Ledger;
+use crate::list::Task;
+use crate::paths::{DONE, RESULTS, TASK};
+use crate::record::End;
+use crate::settings::SMALL_BYTES;
+use crate::{sys, tree};
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+/// The directory of the result, in [`TASK`] and in the volume.
+pub const OUTPUT: &str = "output";
+
+pub enum Output {
+    Packed {
+        suffix: String,
+        content: Vec<u8>,
+    },
+    /// Relative to [`TASK`], each directory before its entries.
+    Files(Vec<(PathBuf, Metadata)>),
+}
+
+impl Output {
+    pub fn read(task: &Task) -> io::Result<Self> {
+        let mut files = Vec::new();
+        list(OUTPUT.into(), &mut files)?;
+        match packable(task, &files) {
+            Some((path, suffix)) => Ok(Self::Packed { suffix, content: fs::read(path)? }),
+            None => Ok(Self::Files(files)),
+        }
+    }
+
+    /// `None` if the attempt was cancelled meanwhile.
+    pub fn keep(self, task: &Task, submission: &str, ledger: &Ledger) -> Option<End> {
+        let files = match self {
+            Self::Packed { suffix, content } => return Some(End::Packed { suffix, content }),
+            Self::Files(files) => files,
+        };
+        let permit = || if ledger.confirm() { Ok(()) } else { Err(io::ErrorKind::Interrupted.into()) };
+        match store(&files, &Path::new(RESULTS).join(&task.key), submission, &permit) {
+            Ok(()) => Some(End::Stored),
+            Err(_) if ledger.is_cancelled() => None,
+            Err(error) => crate::fail_to_store(&format!("the result of {}", task.title), &error),
+        }
+    }
+}
+
+/// Also makes the files readable, so that a later error is the volume's.
+fn list(relative: PathBuf, files: &mut Vec<(PathBuf, Metadata)>) -> io::Result<()> {
+    let path = Path::new(TASK).join(&relative);
+    let metadata = path.symlink_metadata()?;
+    let is_directory = metadata.is_dir();
+    let needed = if is_directory { 0o500 } else { 0o400 };
+    if metadata.mode() & needed != needed {
+        fs::set_permissions(&path, PermissionsExt::from_mode(metadata.mode() | needed))?;
+    }
+    files.push((relative.clone(), metadata));
+    if is_directory {
+        for name in tree::names(&path)? {
+            list(relative.join(name), files)?;
+        }
+    }
+    Ok(())
+}
+
+/// The path and the suffix of the only file, if its content and its suffix say all about the result.
+fn packable(task: &Task, files: &[(PathBuf, Metadata)]) -> Option<(PathBuf, String)> {
+    let ((last, metadata), before) = files.split_last().filter(|_| task.may_pack)?;
+    let path = Path::new(TASK).join(last);
+    let suffix = str::from_utf8(path.as_os_str().as_bytes().strip_prefix(&task.output[..])?).ok()?.to_owned();
+    let is_alone = before.iter().all(|(directory, _)| last.starts_with(directory));
+    let is_plain = suffix.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));
+    let is_data = metadata.is_file() && metadata.mode() & 0o511 == 0o400;
+    (is_alone && is_plain && is_data && metadata.len() <= SMALL_BYTES).then_some((path, suffix))
+}
+
+/// The volume applies a pod's changes in order, so the journal's commit makes these durable too.
+fn store(
+    files: &[(PathBuf, Metadata)],
+    directory: &Path,
+    submission: &str,
+    permit: tree::Permit,
+) -> io::Result<()> {
+    permit()?;
+    match fs::create_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+            let names = tree::names(directory)?;
+            // The marker goes first, so that a part of the old result never counts as done.
+            for prefix in [DONE, "log,", OUTPUT] {
+                let mut old = names.iter().filter(|name| name.as_bytes().starts_with(prefix.as_bytes()));
+                old.try_for_each(|name| tree::remove(&directory.join(name)))?;
+            }
+        }
+        result => result?,
+    }
+    for (relative, metadata) in files {
+        tree::copy_entry(&Path::new(TASK).join(relative), metadata, &directory.join(relative), permit)?
+            .map_or(Ok(()), sys::close_checked)?;
+    }
+    permit()?;
+    sys::close_checked(File::create(directory.join(format!("{DONE}{submission}")))?)
+}

@@ -1,0 +1,28 @@
+//! The worker: a static program that runs tasks one after another in a pod, and the formats that it shares with others.
+//!
+//! | Module | Written by | Read by |
+//! |---|---|---|
+//! | [`list`], [`settings`] | The client | Workers, and the leader |
+//! | [`protocol`] | Workers, their node and the leader | The same |
+//! | [`journal`], [`facts`] | Workers | The client, and the leader |
+//!
+//! `build.rs` compiles `program/` by itself, with only the standard library. The modules that it includes from here must
+//! therefore use no other crate.
+
+pub mod facts;
+pub mod journal;
+pub mod list;
+#[cfg(target_os = "linux")]
+pub mod overlay;
+pub mod paths;
+pub mod protocol;
+pub mod settings;
+pub mod wire;
+
+/// The executable. Empty unless this build is for Linux.
+pub static PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/worker"));
+
+/// The annotation, with the value `true`, of a pod whose containers get [`paths::NODE`].
+pub const WORKER: &str = "gaggle.dev/worker";
+/// The label, with the value `true`, of a node that can run such pods.
+pub const NODE_LABEL: &str = "gaggle.dev/workers";

@@ -1,0 +1,45 @@
+//! The paths in a task's container.
+
+/// What the node gives a worker, read-only. `/dev` is a container's own, so its root file system stays as it is.
+pub const NODE: &str = "/dev/.gaggle";
+/// The executable's name in [`NODE`].
+pub const PROGRAM: &str = "worker";
+/// The socket in [`NODE`] that leads to the queue of the pod's run.
+pub const QUEUE_SOCKET: &str = "queue";
+/// The socket in [`NODE`] on which the node tells how the container differs from its image.
+pub const CHANGES_SOCKET: &str = "changes";
+
+/// Has the directory `output`, in which a task writes its result.
+pub const TASK: &str = "/gaggle/task";
+/// The working directory of a task that has included files.
+pub const WORK: &str = "/gaggle/work";
+/// The included files, read-only.
+pub const INCLUDE: &str = "/gaggle/include";
+/// The running task's local inputs.
+pub const INPUTS: &str = "/gaggle/inputs";
+/// All uploaded inputs, read-only.
+pub const STORED: &str = "/gaggle/stored";
+/// The volume's directories of results, by key.
+pub const RESULTS: &str = "/gaggle/tasks";
+/// The volume's directory of the submission, with its task list, journals and logs.
+pub const SUBMISSION: &str = "/gaggle/batch";
+/// The values of `--env`, as lines of `export NAME='VALUE'`.
+pub const VARIABLES: &str = "/gaggle/variables";
+
+/// Ends the name of a journal.
+pub const JOURNAL: &str = ".journal";
+/// Ends the name of a file of logs.
+pub const LOGS: &str = ".logs";
+/// Begins the name of the marker in a result's directory. The submission's name follows.
+pub const DONE: &str = "done-";
+
+/// The name in [`SUBMISSION`] of a part of the task list.
+pub fn part(index: u32) -> String {
+    format!("part-{}.tasks", u64::from(index) + 1)
+}
+
+/// The name in [`SUBMISSION`], without [`JOURNAL`] or [`LOGS`], of the files to which a node's workers append. `round`
+/// counts how often a user has retried the Workflow.
+pub fn files_of(node: &str, round: u32) -> String {
+    format!("{node}.{round}")
+}
