@@ -30,6 +30,7 @@ mod wire;
 
 mod commit;
 mod container;
+mod inputs;
 mod launch;
 mod ledger;
 mod log;

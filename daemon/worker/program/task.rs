@@ -2,13 +2,13 @@
 
 use crate::container::Condition;
 use crate::facts::Mark;
+use crate::inputs::Inputs;
 use crate::launch::Launcher;
 use crate::ledger::Ledger;
 use crate::list::Task;
 use crate::log::Log;
 use crate::memory::Memory;
 use crate::output::Output;
-use crate::paths::{INPUTS, STORED};
 use crate::processes::{BUFFER_BYTES, Observed, Watch};
 use crate::record::{Cause, End, Entry, Record};
 use crate::settings::Settings;
@@ -18,7 +18,6 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{env, io};
@@ -113,7 +112,7 @@ impl Runner {
         let task = attempt.task;
         // The directory may have been made anew.
         env::set_current_dir(&self.directory)?;
-        provide_inputs(task)?;
+        let _inputs = Inputs::provide(task)?;
         let had = if task.prints_result { visible_names(&self.directory) } else { BTreeSet::new() };
         let observed = self.execute(attempt, ledger)?;
         attempt.peak_bytes = observed.peak_bytes;
@@ -183,15 +182,6 @@ impl Runner {
         }
         failure
     }
-}
-
-fn provide_inputs(task: &Task) -> io::Result<()> {
-    if let Some(packed) = &task.packed {
-        tree::create_parent(path_of(&packed.path))?;
-        fs::write(path_of(&packed.path), &packed.content)?;
-    }
-    let hashes = BTreeSet::from_iter(&task.stored);
-    hashes.iter().try_for_each(|hash| symlink(Path::new(STORED).join(hash), Path::new(INPUTS).join(hash)))
 }
 
 /// What a shell's `*` matches.

@@ -23,6 +23,21 @@ fn an_image_needs_no_shell() {
 }
 
 #[test]
+fn a_task_sees_only_its_own_inputs() {
+    let run = Run::new();
+    let mut tasks = shell_tasks(&[
+        "cd /gaggle/inputs; touch a/.new; cat a/f",
+        "cd /gaggle/inputs; find * | sort",
+        "readlink /gaggle/inputs/*",
+    ]);
+    tasks[0].packed = Some(Packed { path: b"/gaggle/inputs/a/f".into(), content: b"text".into() });
+    tasks[1].packed = Some(Packed { path: b"/gaggle/inputs/b/c/g".into(), content: Vec::new() });
+    tasks[2].stored = vec!["d".into()];
+    assert_eq!(codes(&run.tasks(&tasks, Queue::answer)), [0]);
+    assert_eq!(run.outcomes(), ["text", "b\nb/c\nb/c/g\n", "/gaggle/stored/d\n"]);
+}
+
+#[test]
 fn a_command_starts_as_in_a_shell() {
     let mut run = Run::new();
     write(&run.node.at("variables"), "export PATH='/tools:/usr/bin'\nexport V='it'\\''s\n'\nexport W=''\n");
