@@ -5,12 +5,14 @@ pub(crate) mod data_port;
 mod images;
 mod logs;
 mod pods;
+mod queues;
 mod streams;
 mod usage;
 
 pub(crate) use images::ClusterImages;
 pub(crate) use logs::serve_logs;
 pub(crate) use pods::ClusterPods;
+pub(crate) use queues::ClusterQueues;
 pub(crate) use streams::serve_streams;
 pub(crate) use usage::serve_totals;
 pub(crate) use usage::serve_usage;

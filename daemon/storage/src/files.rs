@@ -184,7 +184,8 @@ impl Storage {
         self.read_range(extents, 0..u64::MAX)
     }
 
-    pub(crate) fn read_range(self: &Arc<Self>, extents: Vec<Extent>, range: Range<u64>) -> ByteStream {
+    /// Streams a range of the file that has these extents.
+    pub fn read_range(self: &Arc<Self>, extents: Vec<Extent>, range: Range<u64>) -> ByteStream {
         let mut end = 0;
         let parts = extents.into_iter().filter_map(move |extent| {
             let start = end;

@@ -27,9 +27,9 @@ type Id = Arc<str>;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Share {
-    user: Id,
+    pub user: Id,
     /// The pod's controller. A user's pods without one form one run.
-    run: Id,
+    pub run: Id,
 }
 
 impl Share {

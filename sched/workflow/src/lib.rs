@@ -13,6 +13,7 @@ pub mod limits;
 mod merge;
 pub mod metrics;
 pub mod names;
+pub mod pool;
 pub mod record;
 pub mod spec;
 pub mod status;

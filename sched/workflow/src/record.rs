@@ -4,6 +4,7 @@
 //! it read. That serializes the engine, users' actions and merges.
 
 use crate::names::{digest, owner_reference};
+use crate::pool::Workers;
 use crate::spec::{Location, Program, TemplateId};
 use crate::task::{Report, Request, artifact_file};
 use crate::time::Millis;
@@ -92,6 +93,8 @@ pub(crate) struct Run {
     pub aborted: Option<String>,
     pub outputs: Values,
     pub totals: Totals,
+    /// The tasks of its [pool](crate::pool) that have succeeded, and all of them.
+    pub progress: Option<(u64, u64)>,
     /// Unfinished pods and nodes.
     pub pods: u64,
     pub open: u64,
@@ -191,6 +194,8 @@ pub struct Node {
     pub current: Option<u32>,
     /// The progress of its loop; `None` if it is not a loop.
     pub fan_out: Option<FanOut>,
+    /// Set if it is a [pool](crate::pool).
+    pub workers: Option<Workers>,
     /// Its cache lookup; `None` unless its template has `memoize`.
     pub memo: Option<Memo>,
     /// The work that the leader carries out for it instead of a pod.

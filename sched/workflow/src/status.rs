@@ -16,12 +16,13 @@ const MAX_DISPLAY_NAME_BYTES: usize = 256;
 fn summary(run: &Run) -> Value {
     let condition = |name, holds| json!({"type": name, "status": if holds { "True" } else { "False" }});
     let finished = run.phase.is_finished();
+    let (done, total) = run.progress.unwrap_or((run.totals.succeeded, run.totals.work));
     let mut conditions = vec![condition("PodRunning", run.pods > 0 && !finished)];
     conditions.extend(finished.then(|| condition("Completed", true)));
     compact(&json!({
         "phase": run.phase, "message": run.message, "conditions": conditions, "outputs": values(&run.outputs),
         "startedAt": time::format(run.started), "finishedAt": run.finished.map(time::format),
-        "progress": format!("{}/{}", run.totals.succeeded, run.totals.work),
+        "progress": format!("{done}/{total}"),
         "resourcesDuration": {"cpu": run.totals.cpu, "memory": run.totals.memory},
     }))
 }

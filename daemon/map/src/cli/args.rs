@@ -40,7 +40,7 @@ pub struct MapArgs {
     /// The command and its arguments, after --
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<String>,
-    /// The image; it must contain sh, rm and mkdir, and for --batch also base64, cp, cut, head, ln, sleep and tail
+    /// The image; it must contain sh, rm and mkdir, and for --batch on Kubernetes also base64, cp, cut, head, ln, sleep and tail
     #[arg(long, value_name = "NAME")]
     image: Option<String>,
     /// Install the packages of a requirements.txt or environment.yml, once, and with --image on top of that. Without
@@ -126,10 +126,10 @@ pub struct MapArgs {
     /// The most containers at a time [default: as many as fit; on Kubernetes, at most 100]
     #[arg(help_heading = RESOURCES, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     parallel: Option<u32>,
-    /// Run this many tasks one after another in each container; much faster for short tasks
+    /// Run many tasks one after another in each container; much faster for short tasks. N counts only on Kubernetes
     #[arg(help_heading = RESOURCES, long, value_name = "N|auto", conflicts_with = "dry_run", value_parser = values::batch_size)]
     batch: Option<BatchSize>,
-    /// In a batch, remove what each task adds to the working directory
+    /// In a batch on Kubernetes, remove what each task adds to the working directory
     #[arg(help_heading = RESOURCES, long)]
     clean_workdir: bool,
     /// Try only the first N tasks. Their results count for the whole run

@@ -7,7 +7,7 @@ use crate::inputs::{packages, zone};
 use crate::manifest::environment;
 use crate::manifest::workflow::{self, Workflow};
 use crate::plan::trial::Finding;
-use crate::plan::{Image, Kind, Pods, Results, Work};
+use crate::plan::{Image, Kind, Results, Work};
 use crate::report::printer::Printer;
 use crate::runner::interface::Runner;
 use crate::runner::job::Jobs;
@@ -183,7 +183,7 @@ async fn dry_run(api: Result<Api<'_>>, mut gathered: Gathered<'_>) -> Result<()>
     });
     let plan = &gathered.plan(image).await?;
     let groups: Vec<_> = plan.tasks.iter().map(|task| vec![task]).collect();
-    let fitting = workflow::capacity(plan, Pods::Tasks, &groups);
+    let fitting = workflow::capacity(plan, &groups);
     ensure!(
         fitting == groups.len(),
         "{} are too many for one Workflow, which takes {fitting} of them; without --dry-run they run in several",

@@ -1,31 +1,16 @@
-//! `--batch`: a script in the volume that runs many tasks, one after another, in one container.
+//! `--batch` on Kubernetes: a script in the volume that runs many tasks, one after another, in one container.
 //!
 //! Small inputs travel in the script and small results in its journal, so they cost no files of their own. A task sees the
 //! same paths as in a pod of its own, since its result may depend on them.
 
-use super::script::{self, PACKED_DIRECTORY, STORED_DIRECTORY, inline, quoted, section};
-use crate::plan::layout::{INPUTS, MAX_LOG_BYTES, OUTPUT, SMALL_BYTES};
-use crate::plan::{Plan, Reduce, Source, Task};
+use super::script::{self, PACKED_DIRECTORY, inline, quoted, section};
+use crate::plan::layout::{MAX_LOG_BYTES, OUTPUT, SMALL_BYTES};
+use crate::plan::{Plan, Reduce, Task};
 use crate::spec::Spec;
 use gaggle_base::platform::to_bytes;
 use gaggle_client_base::duration::whole_seconds;
 use gaggle_sched::scheduler::unescape;
 use std::collections::BTreeSet;
-
-/// Where the pod has a task's inputs in a shared or served volume, escaped.
-pub(crate) fn stored_inputs(plan: &Plan, task: &Task) -> impl Iterator<Item = String> {
-    task.item.inputs().filter_map(|input| {
-        let seen = script::path_of(plan, task, input);
-        match input.source {
-            Source::File(_) if plan.packed_input(task).is_some() => None,
-            Source::File(_) if !plan.reads_in_place() => {
-                Some(seen.replacen(&format!("/gaggle/{INPUTS}"), STORED_DIRECTORY, 1))
-            }
-            Source::File(_) | Source::Volume(_) => Some(seen),
-            Source::Address(_) => None,
-        }
-    })
-}
 
 /// The script for these tasks, each with the content of its [packed input](Plan::packed_input).
 pub(crate) fn script(spec: &Spec, plan: &Plan, tasks: &[(&Task, Option<Vec<u8>>)]) -> Vec<u8> {

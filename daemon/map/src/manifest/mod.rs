@@ -10,5 +10,6 @@ pub(crate) mod pod;
 pub(crate) mod script;
 pub(crate) mod trial;
 pub(crate) mod variables;
+pub(crate) mod worker;
 pub(crate) mod workflow;
 pub(crate) mod zone;

@@ -13,6 +13,8 @@ use gaggle_sched::images::{PINS, Pins};
 use gaggle_sched::required_paths::REQUIRE;
 use gaggle_sched::scheduler::{READS, USER};
 use gaggle_sched::storage::FAIL_WHEN_FULL;
+use gaggle_worker::paths;
+use gaggle_worker::settings::NODE_VARIABLE;
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::api::core::v1::{
     Container, EnvVar, Pod, PodSpec, ResourceRequirements, Volume, VolumeMount,
@@ -23,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The label of Workflows, Jobs and claims with the volume's name.
 pub(crate) const LABEL: &str = "gaggle.dev/map";
-/// The annotation of a Workflow of batches, or of a Job, with its [recipe](Plan::recipe).
+/// The annotation of a Workflow of workers, or of a Job, with its [recipe](Plan::recipe).
 pub(crate) const RECIPE: &str = "gaggle.dev/map-recipe";
 /// The pod's volume of the run.
 pub(crate) const DATA: &str = "data";
@@ -72,14 +74,14 @@ impl Parts {
         pod
     }
 
-    /// With the mounts of a batch of the Workflow or Job `owner`.
+    /// With the mounts of a worker or batch of the Workflow or Job `owner`.
     pub(crate) fn for_batch(spec: &Spec, plan: &Plan, owner: &str) -> Self {
         let mut pod = Self::new(spec);
         pod.add_empty("task", TASK_DIRECTORY);
-        pod.add_empty(INPUTS, &format!("/gaggle/{INPUTS}"));
+        pod.add_empty(INPUTS, paths::INPUTS);
         pod.mount_data(BATCH_DIRECTORY, &format!("{BATCHES}/{}/{owner}", plan.recipe));
         pod.mount_data(STORED_DIRECTORY, INPUTS).read_only = Some(true);
-        pod.mount_data(&format!("/gaggle/{TASKS}"), TASKS);
+        pod.mount_data(paths::RESULTS, TASKS);
         pod
     }
 
@@ -152,12 +154,16 @@ impl Parts {
     /// Adds what all pods of a run have.
     pub(crate) fn complete(&mut self, spec: &Spec, plan: &Plan, step: Step, owner: &str) {
         self.use_image(spec, &plan.image);
-        self.add_empty("work", "/gaggle/work");
+        self.add_empty("work", paths::WORK);
         self.add_empty("scratch", SCRATCH_DIRECTORY);
-        self.set_from_field("GAGGLE_NODE", "spec.nodeName");
+        self.set_from_field(NODE_VARIABLE, "spec.nodeName");
         self.set("GAGGLE_CPUS", &spec.resources.cpu.value.unsigned_abs().div_ceil(1000).max(1).to_string());
         if let Some((name, value)) = plan.image.findings.locale(&spec.program) {
             self.set(name, value);
+        }
+        // Python would keep its log back. A result is better written in blocks.
+        if plan.command.writes_output(step) {
+            self.set("PYTHONUNBUFFERED", "1");
         }
         if let Some((volume, mount)) = zone::mount(&spec.program) {
             self.volumes.push(volume);
@@ -191,8 +197,8 @@ impl Parts {
             self.mount("private", &secret.path).sub_path = Some(index.to_string());
         }
         if let Some((hash, _)) = plan.files.working_directory(step) {
-            self.mount_data("/gaggle/include", &format!("{INCLUDES}/{hash}")).read_only = Some(true);
-            self.container.working_dir = Some("/gaggle/work".into());
+            self.mount_data(paths::INCLUDE, &format!("{INCLUDES}/{hash}")).read_only = Some(true);
+            self.container.working_dir = Some(paths::WORK.into());
         }
         if spec.resources.gpus > 0 && step == Step::Map {
             set_limit(&mut self.container, GPU, &spec.resources.gpus.to_string());

@@ -4,7 +4,6 @@
 //! `__NAME__` stands for a value; alone on a line, for whole lines.
 
 use super::variables;
-use crate::plan::journal::Cause;
 use crate::plan::layout::{INPUTS, LIST, MAX_LOG_BYTES, OUTPUT, REDUCED, REFERENCES, TASKS, UNPACK};
 use crate::plan::pipes;
 use crate::plan::selection::Selection;
@@ -12,12 +11,14 @@ use crate::plan::{Input, Placed, Plan, Reduce, Source, Step, Task, escape, quote
 use crate::spec::Spec;
 use gaggle_base::platform::to_bytes;
 use gaggle_client_base::duration::whole_seconds;
+use gaggle_worker::journal::Cause;
+use gaggle_worker::paths;
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::LazyLock;
 
 /// Where a task has its own directory of the volume.
-pub(crate) const TASK_DIRECTORY: &str = "/gaggle/task";
+pub(crate) const TASK_DIRECTORY: &str = paths::TASK;
 /// Where the scripts keep their own files, on the node.
 pub(crate) const SCRATCH_DIRECTORY: &str = "/gaggle/scratch";
 /// Where the volumes that hold inputs are, by name.
@@ -25,9 +26,9 @@ pub(crate) const VOLUMES_DIRECTORY: &str = "/gaggle/volumes";
 /// Where the inputs are that are read in place.
 pub(crate) const IN_PLACE_DIRECTORY: &str = "/gaggle/in-place";
 /// Where a batch has its script and journal, and a Job its task list.
-pub(crate) const BATCH_DIRECTORY: &str = "/gaggle/batch";
+pub(crate) const BATCH_DIRECTORY: &str = paths::SUBMISSION;
 /// Where a batch has the uploaded inputs.
-pub(crate) const STORED_DIRECTORY: &str = "/gaggle/stored";
+pub(crate) const STORED_DIRECTORY: &str = paths::STORED;
 /// Where the reduce step unpacks the results that batches have packed.
 pub(crate) const PACKED_DIRECTORY: &str = "/gaggle/packed";
 /// What answers the client in the helper pod.
@@ -127,7 +128,7 @@ pub(crate) fn arguments(spec: &Spec, plan: &Plan, step: Step, path: &str, words:
 
 /// The words before the command. An entrypoint that the user has not asked for starts in the image's directory, as with
 /// `docker run`, and the command still starts beside its included files.
-fn entrypoint<'a>(spec: &Spec, plan: &'a Plan, step: Step) -> Vec<&'a str> {
+pub(super) fn entrypoint<'a>(spec: &Spec, plan: &'a Plan, step: Step) -> Vec<&'a str> {
     let words = plan.entrypoint.iter().map(String::as_str);
     if plan.entrypoint.is_empty()
         || spec.program.keep_entrypoint
@@ -141,9 +142,15 @@ fn entrypoint<'a>(spec: &Spec, plan: &'a Plan, step: Step) -> Vec<&'a str> {
     leave.into_iter().chain(words).chain(come_back).collect()
 }
 
-pub(crate) fn task_arguments(spec: &Spec, plan: &Plan, task: &Task) -> Vec<String> {
+/// A task's `{output}` and its command, escaped.
+pub(super) fn task_words(plan: &Plan, task: &Task) -> (String, Vec<String>) {
     let output = output(&escape(&to_bytes(&task.name)));
     let words = plan.command.map_words(&input(plan, task).unwrap_or_default(), &output, &values(plan, task));
+    (output, words)
+}
+
+pub(crate) fn task_arguments(spec: &Spec, plan: &Plan, task: &Task) -> Vec<String> {
+    let (output, words) = task_words(plan, task);
     arguments(spec, plan, Step::Map, &output, words)
 }
 

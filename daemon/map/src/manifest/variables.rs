@@ -6,7 +6,7 @@ use crate::spec::{Program, Zone};
 /// The script's key in the Secret.
 pub(crate) const KEY: &str = "variables";
 /// Where a pod has the script.
-pub(super) const PATH: &str = "/gaggle/variables";
+pub(super) const PATH: &str = gaggle_worker::paths::VARIABLES;
 
 /// Every run outside UTC has a time zone, which needs no Secret.
 fn is_public(name: &str) -> bool {

@@ -1,29 +1,28 @@
 //! The Argo Workflow of a submission.
 
-use super::affinity;
-use super::batch::stored_inputs;
 use super::pod::{self, DATA, KEPT_SECONDS, Parts, RECIPE};
-use super::script::{self, BATCH_DIRECTORY, PACKED_DIRECTORY, TASK_DIRECTORY};
-use crate::plan::layout::{INPUTS, SCRIPT, TASKS, batch_key};
+use super::script::{self, PACKED_DIRECTORY, TASK_DIRECTORY};
+use super::{affinity, worker};
+use crate::plan::layout::{BATCHES, INPUTS, TASKS, WORKER};
 use crate::plan::{Plan, Pods, Step, Task, Work, escape};
 use crate::spec::Spec;
 use gaggle_base::platform::to_bytes;
 use gaggle_sched::scheduler::{AVOID_NODES, AWAIT_READS, READS};
+use gaggle_worker::NODE_LABEL;
 use gaggle_workflow::limits::MAX_VALUE_BYTES;
 use gaggle_workflow::names::{API_VERSION, DISPLAY_NAME};
+use gaggle_workflow::pool::{QUEUE, TaskList};
 use k8s_openapi::api::core::v1::{Affinity, Container, Toleration, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The annotation of a batch's pod with the batch's key.
-pub(crate) const BATCH: &str = "gaggle.dev/map-batch";
 const OWNER: &str = "{{workflow.name}}";
-/// The inputs by which a batch is placed. They are evenly spaced, and include its last.
-const MAX_READS: usize = 8;
 /// Leaves room for the rest of a pod's name.
 const MAX_PREFIX_CHARS: usize = 30;
+/// The waits before retries, as in a queue.
+const BACKOFF: [(&str, &str); 3] = [("duration", "2s"), ("factor", "3"), ("cap", "5m")];
 
 type Strings = BTreeMap<String, String>;
 
@@ -68,6 +67,7 @@ struct Template {
 struct RetryStrategy {
     limit: String,
     retry_policy: &'static str,
+    backoff: BTreeMap<&'static str, &'static str>,
 }
 
 #[derive(Serialize)]
@@ -94,8 +94,13 @@ impl Workflow {
     pub(crate) fn new(spec: &Spec, plan: &Plan, work: &Work<'_>) -> Self {
         let mut templates = Vec::new();
         let mut steps = Vec::new();
-        let items = items(plan, work.pods, &work.groups);
-        if let Some(fields) = items.first() {
+        let is_queue = work.pods == Pods::Queue;
+        let items = if is_queue { Vec::new() } else { items(plan, &work.groups) };
+        if is_queue {
+            let template = worker_template(spec, plan, work);
+            steps.push([call(&template, Strings::new())]);
+            templates.push(template);
+        } else if let Some(fields) = items.first() {
             let template = map_template(spec, plan, work, fields);
             let values = fields.keys().map(|name| (name.clone(), format!("{{{{item.{name}}}}}"))).collect();
             steps.push([Call { with_items: Some(items), ..call(&template, values) }]);
@@ -108,10 +113,13 @@ impl Workflow {
             steps.push([call(&template, values)]);
             templates.push(template);
         }
-        templates.insert(0, Template { name: "main", steps: Some(steps), ..Template::default() });
+        let annotations =
+            is_queue.then(|| [(QUEUE.into(), json!(task_list(spec, plan, work)).to_string())].into());
+        templates
+            .insert(0, Template { name: "main", annotations, steps: Some(steps), ..Template::default() });
         let mut metadata = pod::labelled(spec, Some(&work.name));
         metadata.namespace.clone_from(&spec.namespace);
-        let recipe = (work.pods == Pods::Batches).then(|| (RECIPE.into(), plan.recipe.clone()));
+        let recipe = is_queue.then(|| (RECIPE.into(), plan.recipe.clone()));
         let avoided = Some(&work.placement.avoided).filter(|nodes| !nodes.is_empty()).map(avoiding);
         metadata.annotations.insert(pod::annotations(spec)).extend(recipe.into_iter().chain(avoided));
         let spec = WorkflowSpec {
@@ -153,9 +161,9 @@ pub(crate) fn prefix(spec: &Spec) -> String {
 }
 
 /// How many of the first pods fit one Workflow.
-pub(crate) fn capacity(plan: &Plan, pods: Pods, groups: &[Vec<&Task>]) -> usize {
+pub(crate) fn capacity(plan: &Plan, groups: &[Vec<&Task>]) -> usize {
     let mut bytes = 1024;
-    let fitting = items(plan, pods, groups).into_iter().take_while(|item| {
+    let fitting = items(plan, groups).into_iter().take_while(|item| {
         bytes += json!(item).to_string().len() + 1;
         bytes <= MAX_VALUE_BYTES
     });
@@ -163,10 +171,7 @@ pub(crate) fn capacity(plan: &Plan, pods: Pods, groups: &[Vec<&Task>]) -> usize 
 }
 
 /// The loop item of each pod.
-fn items(plan: &Plan, pods: Pods, groups: &[Vec<&Task>]) -> Vec<Strings> {
-    if pods == Pods::Batches {
-        return groups.iter().enumerate().map(|(index, tasks)| batch_item(plan, index, tasks)).collect();
-    }
+fn items(plan: &Plan, groups: &[Vec<&Task>]) -> Vec<Strings> {
     let mut items: Vec<_> = groups.iter().flatten().map(|task| task_item(plan, task)).collect();
     for (field, default) in [("title", "name"), ("reads", "input")] {
         if items.iter().all(|item| item.get(field) == item.get(default)) {
@@ -186,43 +191,21 @@ fn task_item(plan: &Plan, task: &Task) -> Strings {
     fields.map(|(name, value)| (name.into(), value)).chain(values).collect()
 }
 
-fn batch_item(plan: &Plan, index: usize, tasks: &[&Task]) -> Strings {
-    let key = batch_key(index);
-    let inputs: Vec<_> = tasks.iter().flat_map(|task| stored_inputs(plan, task)).collect();
-    let step = inputs.len().div_ceil(MAX_READS).max(1);
-    let inputs = inputs.into_iter().rev().step_by(step);
-    let reads: Vec<_> = [format!("{BATCH_DIRECTORY}/{key}{SCRIPT}")].into_iter().chain(inputs).collect();
-    [("key".into(), key.clone()), ("title".into(), key), ("input".into(), reads.join("\n"))].into()
-}
-
 fn tag(name: &str) -> String {
     format!("{{{{inputs.parameters.{name}}}}}")
 }
 
 /// `fields` are those of a loop item.
 fn map_template(spec: &Spec, plan: &Plan, work: &Work<'_>, fields: &Strings) -> Template {
-    let is_batch = work.pods == Pods::Batches;
-    let mut pod = if is_batch {
-        batch_pod(spec, plan)
-    } else {
-        let output = script::output(&tag("name"));
-        let values = (0..plan.command.parameters().count()).map(|index| tag(&format!("p{index}")));
-        let words = plan.command.map_words(&tag("input"), &output, &values.collect::<Vec<_>>());
-        task_pod(spec, plan, Step::Map, script::arguments(spec, plan, Step::Map, &output, words))
-    };
+    let output = script::output(&tag("name"));
+    let values = (0..plan.command.parameters().count()).map(|index| tag(&format!("p{index}")));
+    let words = plan.command.map_words(&tag("input"), &output, &values.collect::<Vec<_>>());
+    let mut pod = task_pod(spec, plan, Step::Map, script::arguments(spec, plan, Step::Map, &output, words));
     let title = (DISPLAY_NAME.to_owned(), tag(if fields.contains_key("title") { "title" } else { "name" }));
     pod.annotations.extend([title.clone()]);
     let reads = ["reads", "input"].into_iter().find(|field| fields.contains_key(*field));
     pod.annotations.extend(reads.map(|field| (READS.into(), tag(field))));
-    pod.annotations.extend(work.awaits_inputs.then(|| (AWAIT_READS.into(), "true".into())));
-    // A pod waits for a silent node according to its run time, but a batch loses only its current task.
-    let tolerations =
-        is_batch.then(|| [pod::toleration("node.kubernetes.io/unreachable", "NoExecute", Some(0))]);
-    Template {
-        annotations: Some([title].into()),
-        tolerations,
-        ..template(spec, work, Step::Map, pod, fields)
-    }
+    Template { annotations: Some([title].into()), ..template(spec, work, Step::Map, pod, fields) }
 }
 
 fn task_pod(spec: &Spec, plan: &Plan, step: Step, arguments: Vec<String>) -> Parts {
@@ -241,19 +224,30 @@ fn task_pod(spec: &Spec, plan: &Plan, step: Step, arguments: Vec<String>) -> Par
     pod
 }
 
-fn batch_pod(spec: &Spec, plan: &Plan) -> Parts {
-    let mut pod = Parts::for_batch(spec, plan, OWNER);
-    pod.annotations.insert(BATCH.into(), tag("key"));
-    pod.complete(spec, plan, Step::Map, OWNER);
-    let attempt = if spec.policy.retries > 0 { "{{retries}}" } else { "0" };
-    let arguments = vec![format!("{BATCH_DIRECTORY}/{}", tag("key")), OWNER.into(), attempt.into()];
-    pod.run("batch", &script::inline("batch-pod", &[]), arguments);
-    pod
+fn worker_template(spec: &Spec, plan: &Plan, work: &Work<'_>) -> Template {
+    let mut template = template(spec, work, Step::Map, worker::pod(spec, plan, &work.name), &Strings::new());
+    template.node_selector.get_or_insert_default().insert(NODE_LABEL.into(), "true".into());
+    // A pod waits for a silent node according to its run time, but a worker loses only its last tasks.
+    let tolerations = Some([pod::toleration("node.kubernetes.io/unreachable", "NoExecute", Some(0))]);
+    // The queue retries tasks.
+    Template { name: WORKER, tolerations, retry_strategy: None, ..template }
+}
+
+fn task_list(spec: &Spec, plan: &Plan, work: &Work<'_>) -> TaskList {
+    TaskList {
+        claim: spec.volume.clone(),
+        directory: format!("{BATCHES}/{}/{}", plan.recipe, work.name),
+        parts: work.groups.len() as u32,
+        tasks: work.groups.iter().map(Vec::len).sum::<usize>() as u64,
+        retries: spec.policy.retries.into(),
+    }
 }
 
 /// Its parameters are the names of `fields`.
 fn template(spec: &Spec, work: &Work<'_>, step: Step, mut pod: Parts, fields: &Strings) -> Template {
     pod::resize(&mut pod.container, &work.placement);
+    pod.annotations
+        .extend((work.awaits_inputs && step == Step::Map).then(|| (AWAIT_READS.into(), "true".into())));
     // With this, a pod avoids the nodes on which its task has failed, and those that the Workflow names.
     pod.annotations.insert(AVOID_NODES.into(), String::new());
     let parameters = fields.keys().map(|name| Parameter { name: name.clone(), value: None }).collect();
@@ -267,8 +261,11 @@ fn template(spec: &Spec, work: &Work<'_>, step: Step, mut pod: Parts, fields: &S
         volumes: Some(pod.volumes),
         affinity: affinity::of(spec),
         node_selector: Some(spec.resources.labels.clone()).filter(|labels| !labels.is_empty()),
-        retry_strategy: (retries > 0)
-            .then(|| RetryStrategy { limit: retries.to_string(), retry_policy: "Always" }),
+        retry_strategy: (retries > 0).then(|| RetryStrategy {
+            limit: retries.to_string(),
+            retry_policy: "Always",
+            backoff: BACKOFF.into(),
+        }),
         ..Template::default()
     }
 }

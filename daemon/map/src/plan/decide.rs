@@ -100,19 +100,16 @@ pub(crate) fn missing<'a>(
 /// How a runner would take the first of the missing tasks.
 pub(crate) struct Division<'a> {
     pub kind: Kind,
+    pub pods: Pods,
     /// The tasks of each pod, for as many pods as fit one submission.
     pub groups: Vec<Vec<&'a Task>>,
 }
 
 /// The next submission. The reduce step is left for a later one unless this can run it after all tasks.
 pub(crate) fn work<'a>(name: String, left: Missing<'a>, division: Division<'a>, policy: &Policy) -> Work<'a> {
-    let Division { kind, groups } = division;
-    let pods = match policy.batch {
-        _ if groups.is_empty() => Pods::Reduce,
-        Some(_) => Pods::Batches,
-        None => Pods::Tasks,
-    };
-    // Where the results of batches are is known only afterwards.
+    let Division { kind, pods, groups } = division;
+    let pods = if groups.is_empty() { Pods::Reduce } else { pods };
+    // Where the results of workers are is known only afterwards.
     let has_all = kind == Kind::Workflow && pods == Pods::Tasks && groups.len() == left.tasks.len();
     let reduce = left.reduce.filter(|_| pods == Pods::Reduce || has_all);
     // A task whose input is in another volume would wait in vain if that file were removed.

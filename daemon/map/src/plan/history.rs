@@ -121,7 +121,7 @@ impl History {
         }
     }
 
-    /// Replaces the state of each batch by those of its tasks.
+    /// Replaces the state of each part or batch by those of its tasks.
     pub(crate) fn open_batches(&mut self, results: &Results<'_>, submission: &Submission) {
         let Some(members) = submission.members.clone() else { return };
         let outcomes = results.outcomes.get(submission.name());

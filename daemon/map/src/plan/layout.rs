@@ -7,9 +7,9 @@
 //! | `references/HASH/NAME` | A file or directory that all tasks read |
 //! | `includes/HASH/` | A working directory, with a link to each reference |
 //! | `tasks/KEY/output/` | What a task wrote |
-//! | `tasks/KEY/log,FACTS` | The end of its log. The name has its [facts](super::facts), so a listing shows them |
+//! | `tasks/KEY/log,FACTS` | The end of its log. The name has its [facts](gaggle_worker::facts), so a listing shows them |
 //! | `tasks/KEY/done-WORKFLOW` | Its container's last act, if the command succeeded |
-//! | `batches/RECIPE/WORKFLOW/` | The keys of each pod, and a Job's task list or each batch's script, journal and logs |
+//! | `batches/RECIPE/WORKFLOW/` | The keys of each part, pod or batch; the task list or the batches' scripts; journals and logs |
 //! | `batches/RECIPE/parts` | What that recipe is [made of](super::parts) |
 //! | `origins/HASH.json` | Which input each result in one local directory is from |
 //! | `origins/HASH.memory` | The size that `--memory auto` has learnt for that directory |
@@ -23,6 +23,9 @@
 //!
 //! Once its pod is known to have succeeded, a result is sealed: `done-WORKFLOW` becomes a link to the hash of the output.
 
+pub(crate) use gaggle_worker::paths::{DONE, JOURNAL, LOGS};
+pub(crate) use gaggle_worker::settings::{MAX_LOG_BYTES, SMALL_BYTES};
+
 pub(crate) const INPUTS: &str = "inputs";
 pub(crate) const COMPLETE: &str = ".complete-";
 pub(crate) const REFERENCES: &str = "references";
@@ -30,10 +33,7 @@ pub(crate) const SURVEYS: &str = "surveys";
 pub(crate) const INCLUDES: &str = "includes";
 pub(crate) const TASKS: &str = "tasks";
 pub(crate) const OUTPUT: &str = "output";
-pub(crate) const DONE: &str = "done-";
 pub(crate) const LOG: &str = "log,";
-/// Of a longer log, the end is kept.
-pub(crate) const MAX_LOG_BYTES: usize = 1 << 20;
 pub(crate) const LIST: &str = "results.txt";
 pub(crate) const UNPACK: &str = "unpack.sh";
 pub(crate) const BATCHES: &str = "batches";
@@ -41,8 +41,6 @@ pub(crate) const PARTS: &str = "parts";
 pub(crate) const KEYS: &str = "keys";
 pub(crate) const TASK_LIST: &str = "tasks";
 pub(crate) const SCRIPT: &str = ".sh";
-pub(crate) const JOURNAL: &str = ".journal";
-pub(crate) const LOGS: &str = ".logs";
 pub(crate) const ORIGINS: &str = "origins";
 pub(crate) const ENVIRONMENTS: &str = "environments";
 pub(crate) const RUNS: &str = "runs";
@@ -53,14 +51,16 @@ pub(crate) const OWN: [&str; 11] =
     [INPUTS, REFERENCES, INCLUDES, TASKS, BATCHES, ORIGINS, SURVEYS, ENVIRONMENTS, RUNS, PINS, "partial"];
 /// The name of the reduce step's `{output}`.
 pub(crate) const REDUCED: &str = "reduced";
-/// Inputs and results of batches up to about this size are packed into scripts and journals.
-pub(crate) const SMALL_BYTES: u64 = 4096;
 
-/// What stands for a batch where a pod of one task has that task's key. Also the name of its files.
+/// What stands for a batch, or a part of a task list, where a pod of one task has that task's key. Also the name of a batch's files.
 pub(crate) fn batch_key(index: usize) -> String {
     format!("batch-{}", index + 1)
 }
 
-pub(crate) fn is_batch_key(key: &str) -> bool {
-    key.starts_with("batch-")
+/// The name of the workers' template, which is part of their pods' names.
+pub(crate) const WORKER: &str = "worker";
+
+/// Whether this stands for a container with many tasks: a batch's key, or the name of a worker's pod.
+pub(crate) fn is_container_key(key: &str) -> bool {
+    key.starts_with("batch-") || key.contains(&format!("-{WORKER}-"))
 }

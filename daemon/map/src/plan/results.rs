@@ -2,18 +2,25 @@
 
 use super::command::Step;
 use super::digest::digest;
-use super::facts::{Facts, Mark};
-use super::journal::{End, Found, Outcome};
 use super::links::hollow;
-use super::state::State;
+use super::state::{Outcome, State};
 use super::stored::{Reduce, Stored};
 use super::tasks::{Plan, Task};
 use gaggle_base::listing::Kind;
+use gaggle_worker::facts::{Facts, Mark};
+use gaggle_worker::journal::{End, Record};
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
 /// A result and its task, which is `None` for the reduce step.
 pub(crate) type Delivery<'a> = (Option<&'a Task>, Rc<Stored>);
+
+/// A record of a journal, and where it is from.
+pub(crate) struct Found {
+    pub workflow: String,
+    pub mtime_ns: i64,
+    pub record: Record,
+}
 
 pub(crate) struct Results<'a> {
     pub plan: &'a Plan,
@@ -21,7 +28,7 @@ pub(crate) struct Results<'a> {
     /// Results of other clusters in the output directory. They were downloaded later than any of this cluster, and so
     /// come first.
     adopted: HashMap<String, Rc<Stored>>,
-    /// Of the tasks of batches, by submission and key.
+    /// Of the tasks of workers and batches, by submission and key.
     pub outcomes: HashMap<String, HashMap<String, Outcome>>,
     /// The attempts that journals have newly shown to have ended, by submission, until the caller takes them.
     pub ended: HashMap<String, Vec<(String, State)>>,
@@ -141,11 +148,20 @@ impl<'a> Results<'a> {
             End::Stored => None,
             End::Failed(failure) => Some(failure),
         };
-        let is_ok = failure.is_none();
         let outcome = Outcome { took: record.took, facts: record.facts, failure };
         self.ended.entry(workflow.clone()).or_default().push((record.key.clone(), State::from(&outcome)));
-        let earlier = self.outcomes.entry(workflow).or_default().insert(record.key.clone(), outcome);
-        (is_ok && earlier.is_none_or(|earlier| earlier.failure.is_some())).then_some(record.key)
+        // The attempts of a task are in the journals of several nodes, and so are read in any order.
+        let rank = |outcome: &Outcome| outcome.failure.as_ref().map_or(u32::MAX, |failure| failure.attempt);
+        let outcomes = self.outcomes.entry(workflow).or_default();
+        if outcomes
+            .get(&record.key)
+            .is_some_and(|known| known.failure.is_none() || rank(known) > rank(&outcome))
+        {
+            return None;
+        }
+        let succeeded = outcome.failure.is_none().then(|| record.key.clone());
+        outcomes.insert(record.key, outcome);
+        succeeded
     }
 
     /// The reduce step, if the submission `next` produces the results that are missing. Running a task again may give

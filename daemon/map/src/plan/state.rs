@@ -1,7 +1,16 @@
 //! How far a task has come in a submission.
 
-use super::journal::{Cause, Outcome};
+use gaggle_worker::facts::Facts;
+use gaggle_worker::journal::{Cause, Failure};
 use gaggle_workflow::record::Phase;
+use std::time::Duration;
+
+/// How the last attempt of a task in a worker or batch ended.
+pub(crate) struct Outcome {
+    pub took: Duration,
+    pub facts: Option<Facts>,
+    pub failure: Option<Failure>,
+}
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
@@ -10,7 +19,7 @@ pub(crate) struct State {
     /// These are of the latest attempt.
     pub pod: Option<String>,
     pub node: Option<String>,
-    /// Set if it ran in a batch: the submission whose files have its log.
+    /// Set if it ran in a worker or batch: the submission whose files have its log.
     pub batch_of: Option<String>,
     /// In its submission, from 0.
     pub attempt: u32,

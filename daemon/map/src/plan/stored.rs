@@ -1,12 +1,12 @@
 //! A stored result, its seal, and the local paths of its files.
 
 use super::digest::{digest, of_entry};
-use super::facts::Facts;
 use super::layout::{DONE, INPUTS, LOG, OUTPUT, REDUCED};
 use super::tasks::Task;
 use gaggle_base::listing::{Entry, Kind, escape};
 use gaggle_base::platform::{to_bytes, to_path};
 use gaggle_client_base::volume::{Local, path_of};
+use gaggle_worker::facts::Facts;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};

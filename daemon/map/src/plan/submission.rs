@@ -19,6 +19,9 @@ pub(crate) enum Kind {
 pub(crate) enum Pods {
     #[default]
     Tasks,
+    /// Workers take the tasks from a queue.
+    Queue,
+    /// Each runs a fixed share of the tasks: in a Job, or in a Workflow of release 0.4.0.
     Batches,
     Reduce,
 }
@@ -31,7 +34,7 @@ pub(crate) enum Lifecycle {
     Finished,
 }
 
-/// The keys that each pod works on.
+/// The keys of each pod, or of each part of a task list.
 pub(crate) type Members = Vec<Vec<String>>;
 
 /// The part of a run that goes into one submission.
@@ -39,7 +42,7 @@ pub(crate) type Members = Vec<Vec<String>>;
 pub(crate) struct Work<'a> {
     pub name: String,
     pub pods: Pods,
-    /// The tasks of each pod.
+    /// The tasks of each pod, or of each part of the task list.
     pub groups: Vec<Vec<&'a Task>>,
     pub reduce: Option<Reduce>,
     /// Its pods wait for inputs that have yet to be uploaded.
@@ -67,7 +70,7 @@ pub(crate) struct Submission {
     /// The key of each pod's task or batch, without the reduce step.
     pub keys: Vec<String>,
     pub reduce: Option<String>,
-    /// Set if its pods are batches. May be missing once it has finished.
+    /// Set if its pods are workers or batches. May be missing once it has finished.
     pub members: Option<Members>,
     pub retries: u32,
     /// Whether a Secret of its name belongs to it.
@@ -80,9 +83,15 @@ pub(crate) struct Submission {
 }
 
 impl Pods {
+    /// Whether a pod runs many tasks, which journals record.
+    pub(crate) fn have_journals(self) -> bool {
+        matches!(self, Self::Queue | Self::Batches)
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Tasks => "tasks",
+            Self::Queue => "queue",
             Self::Batches => "batches",
             Self::Reduce => "reduce",
         }
@@ -93,7 +102,7 @@ impl<'a> Work<'a> {
     /// The key and the tasks of each pod, without the reduce step.
     pub(crate) fn pods(&self) -> Vec<(String, Vec<&'a Task>)> {
         match self.pods {
-            Pods::Batches => (0..).map(batch_key).zip(self.groups.clone()).collect(),
+            Pods::Queue | Pods::Batches => (0..).map(batch_key).zip(self.groups.clone()).collect(),
             _ => self.groups.iter().flatten().map(|task| (task.key.clone(), vec![*task])).collect(),
         }
     }
@@ -114,7 +123,7 @@ impl Submission {
         match self.pods {
             Pods::Tasks => self.keys = members.concat(),
             Pods::Reduce => self.reduce = members.concat().pop(),
-            Pods::Batches => {
+            Pods::Queue | Pods::Batches => {
                 self.keys = (0..members.len()).map(batch_key).collect();
                 self.members = Some(members);
             }

@@ -5,7 +5,7 @@ use super::digest::digest;
 use super::files::Files;
 use super::image::Image;
 use super::item::{Further, Item};
-use super::layout::is_batch_key;
+use super::layout::is_container_key;
 use crate::spec::Program;
 use gaggle_base::platform::to_bytes;
 use std::collections::{BTreeSet, HashMap};
@@ -108,7 +108,7 @@ impl Plan {
     pub(crate) fn describe(&self, key: &str) -> String {
         match self.task(key) {
             Some(task) => task.item.to_string(),
-            None if is_batch_key(key) => key.into(),
+            None if is_container_key(key) => key.into(),
             None => "--reduce".into(),
         }
     }

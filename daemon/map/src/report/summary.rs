@@ -4,7 +4,7 @@ use super::names::some;
 use super::{doubts, failures};
 use crate::event::Events;
 use crate::output::missing;
-use crate::plan::layout::is_batch_key;
+use crate::plan::layout::is_container_key;
 use crate::plan::{History, Kind, Plan, Pods, Results, Standing, State, Work, sizing};
 use crate::spec::Spec;
 use anyhow::{Result, ensure};
@@ -128,7 +128,7 @@ impl Summary<'_> {
         }
         for (why, names) in restarts {
             let names = BTreeSet::from_iter(names);
-            let are_batches = names.iter().all(|name| is_batch_key(name));
+            let are_batches = names.iter().all(|name| is_container_key(name));
             let what = if are_batches { "unfinished tasks".into() } else { results.plan.count(names.len()) };
             events.note(format!("{what} started again ({why}): {}", some(names.iter()).unwrap_or_default()));
         }

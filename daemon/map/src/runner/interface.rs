@@ -31,6 +31,11 @@ pub(crate) trait Runner {
         None
     }
 
+    /// Whether the user has chosen tasks that can see each other's files, as those of a batch on Kubernetes do.
+    fn shares_files(&self) -> bool {
+        false
+    }
+
     /// The submissions that use the volume. It may leave out those that ended before the first call and need no clean-up.
     async fn list(&self) -> Result<Vec<Submission>>;
 

@@ -130,6 +130,10 @@ impl Runner for Jobs<'_> {
         Some(self.helper.profile())
     }
 
+    fn shares_files(&self) -> bool {
+        self.api.spec.policy.batch.is_some()
+    }
+
     async fn list(&self) -> Result<Vec<Submission>> {
         let add = |all: &mut Vec<_>, job| all.push(self.submission(job));
         self.api.fold(&format!("{LABEL}={}", self.api.spec.volume), "", add).await
@@ -144,7 +148,8 @@ impl Runner for Jobs<'_> {
         let size = spec.policy.batch.map_or(1, |size| size.of_each(tasks.len(), job::parallelism(spec)));
         let room = self.room_for(tasks.len().div_ceil(size)).await?;
         let groups = tasks.chunks(size).take(room).map(<[_]>::to_vec).collect();
-        Ok(Division { kind: Kind::Job, groups })
+        let pods = if spec.policy.batch.is_some() { Pods::Batches } else { Pods::Tasks };
+        Ok(Division { kind: Kind::Job, pods, groups })
     }
 
     async fn submit(&self, plan: &Plan, work: &Work<'_>) -> Result<Submission> {

@@ -2,14 +2,15 @@
 //!
 //! Pods tell more than the Workflow does, and sooner: a large one is published only every few seconds.
 
+use super::tally::Tally;
 use crate::cluster::status::{failure, has_ended, without_sidecars};
 use crate::event::{Counts, TaskProgress};
 use crate::manifest::job::FAILURE_COUNT;
 use crate::manifest::script::TASK_DIRECTORY;
-use crate::manifest::workflow::BATCH;
-use crate::plan::layout::{TASKS, is_batch_key};
-use crate::plan::{History, Plan, State, Submission};
+use crate::plan::layout::{TASKS, is_container_key};
+use crate::plan::{History, Plan, Pods, State, Submission};
 use gaggle_sched::controller::DISRUPTION_TARGET;
+use gaggle_worker::WORKER;
 use gaggle_workflow::names::NODE_NAME;
 use gaggle_workflow::record::Phase;
 use indicatif::ProgressBar;
@@ -57,8 +58,8 @@ pub(crate) struct Tracker {
     pub retries: u32,
     /// The key of each index, if the pods are a Job's.
     pub indexed: Vec<String>,
-    /// Set if its pods are batches, from their journals.
-    pub batched: Option<Counts>,
+    /// Set if its pods have journals.
+    pub tally: Option<Tally>,
     /// Counts the bytes, while this command uploads inputs.
     pub upload: Option<ProgressBar>,
     /// By key.
@@ -87,7 +88,7 @@ impl Followed<'_> {
         let tasks = tracker.attempts.iter().filter(|(key, _)| self.submission.reduce.as_ref() != Some(key));
         let count =
             |is_wanted: fn(&Stage) -> bool| tasks.clone().filter(|(_, it)| is_wanted(&it.stage)).count();
-        let counts = tracker.batched.unwrap_or_else(|| Counts {
+        let counts = tracker.tally.as_ref().map(|tally| tally.counts).unwrap_or_else(|| Counts {
             total: self.submission.keys.len(),
             done: count(|stage| matches!(stage, Stage::Succeeded(_))),
             failed: count(|stage| *stage == Stage::Failed),
@@ -98,6 +99,8 @@ impl Followed<'_> {
         });
         let mut running: Vec<_> = running.collect();
         running.sort();
+        // A worker's age says nothing about its task.
+        running.retain(|_| self.submission.pods != Pods::Queue);
         let ages = running.iter().map(|(since, key)| (self.title(key), now.duration_since(*since).as_secs()));
         let slowest = ages.take(MAX_SLOWEST).filter(|(_, seconds)| *seconds >= SLOW_SECONDS).collect();
         let upload =
@@ -111,7 +114,7 @@ impl Followed<'_> {
     pub(crate) fn title(&self, key: &str) -> String {
         match self.plan.task(key) {
             Some(task) => task.item.title(),
-            None if is_batch_key(key) => key.into(),
+            None if is_container_key(key) => key.into(),
             None if self.submission.reduce.as_deref() == Some(key) => "--reduce".into(),
             None => "a task of another run".into(),
         }
@@ -224,8 +227,8 @@ pub(crate) fn ending(pod: &Pod) -> Option<State> {
 }
 
 fn key_of(pod: &Pod) -> Option<&str> {
-    if let Some(batch) = annotation(pod, BATCH) {
-        return Some(batch);
+    if annotation(pod, WORKER).is_some() {
+        return pod.metadata.name.as_deref();
     }
     let mut mounts = pod.spec.as_ref()?.containers.first()?.volume_mounts.iter().flatten();
     let own = mounts.find(|mount| mount.mount_path == TASK_DIRECTORY)?;

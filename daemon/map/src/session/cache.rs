@@ -37,7 +37,7 @@ impl<'a> Cache<'a> {
     pub(crate) fn new(run: &'a Run<'a>, runner: &'a dyn Runner, namespace: &'a dyn Namespace) -> Self {
         let mut results = Results::new(run.plan);
         results.allows_oom_kills = run.spec.policy.allows_oom_kills;
-        results.allows_shared_files = run.spec.policy.batch.is_some();
+        results.allows_shared_files = runner.shares_files();
         Self { run, runner, namespace, results: results.into() }
     }
 
@@ -56,7 +56,7 @@ impl<'a> Cache<'a> {
         self.admit(async || Ok(Vec::from_iter(volume.get(&key).await?))).await
     }
 
-    /// Takes in what the journals of batches have gained. Adds the keys that have succeeded to `succeeded`.
+    /// Takes in what the journals have gained. Adds the keys that have succeeded to `succeeded`.
     pub(crate) async fn read_journals(&self, succeeded: &mut Vec<String>) -> Result<()> {
         self.run.batches.read_new(|found| succeeded.extend(self.results.borrow_mut().record(found))).await
     }

@@ -11,7 +11,6 @@ use crate::runner::tracker::Followed;
 use anyhow::{Result, bail};
 use gaggle_client_base::volume::{Progress, printable};
 use gaggle_client_base::workflow::POLL;
-use std::collections::HashMap;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -69,7 +68,7 @@ impl Deliverer<'_> {
         let mut results =
             if self.run.spec.policy.force { Vec::new() } else { self.cache.results.borrow().deliveries() };
         while !end.is_cancelled() {
-            if tracker.borrow().batched.is_some() {
+            if tracker.borrow().tally.is_some() {
                 end.run_until_cancelled(sleep(POLL)).await;
                 self.follow_journals(of).await;
             }
@@ -100,14 +99,6 @@ impl Deliverer<'_> {
         let mut succeeded = Vec::new();
         // A journal may be out of reach for a while. An error that lasts is reported when the workflow has ended.
         _ = self.cache.read_journals(&mut succeeded).await;
-        let results = self.cache.results.borrow();
-        let own = || results.outcomes.get(of.submission.name()).into_iter().flat_map(HashMap::values);
-        let tracker = &mut *of.tracker.borrow_mut();
-        tracker.succeeded.extend(succeeded);
-        if let Some(counts) = &mut tracker.batched {
-            counts.done = own().filter(|outcome| outcome.failure.is_none()).count();
-            let failures = own().filter_map(|outcome| outcome.failure.as_ref());
-            counts.failed = failures.filter(|failure| failure.attempt >= tracker.retries).count();
-        }
+        of.tracker.borrow_mut().succeeded.extend(succeeded);
     }
 }

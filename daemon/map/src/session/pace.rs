@@ -33,7 +33,7 @@ pub(crate) struct Pace<'a> {
     passed: Cell<usize>,
     /// The inputs before this index are stored.
     pub stored: Cell<usize>,
-    /// The keys of the pods that have ended. `None` unless the submission is followed.
+    /// The keys of the pods, or parts of the task list, that have ended. `None` unless the submission is followed.
     ended: RefCell<Option<HashSet<String>>>,
     /// How many of those the pin no longer has, and since when.
     released: Cell<(usize, Instant)>,
@@ -71,9 +71,12 @@ impl<'a> Pace<'a> {
         self.active.set(Some(Instant::now()));
         loop {
             if let Some(ended) = &mut *self.ended.borrow_mut() {
-                let attempts = &tracker.borrow().attempts;
+                let Tracker { attempts, tally, .. } = &mut *tracker.borrow_mut();
+                ended.extend(tally.iter_mut().flat_map(|tally| tally.ended.drain(..)));
                 let new = attempts.iter().filter(|(key, attempt)| {
-                    matches!(attempt.stage, Stage::Succeeded(_) | Stage::Failed) && !ended.contains(*key)
+                    matches!(attempt.stage, Stage::Succeeded(_) | Stage::Failed)
+                        && tally.is_none()
+                        && !ended.contains(*key)
                 });
                 let new: Vec<_> = new.map(|(key, _)| key.clone()).collect();
                 ended.extend(new);

@@ -11,7 +11,7 @@ use super::pins::Pins;
 use super::supervisor::Supervisor;
 use super::upload::Upload;
 use crate::cluster::{reason, unique_name};
-use crate::event::{Activity, Counts, Event};
+use crate::event::{Activity, Event};
 use crate::manifest::{job, workflow};
 use crate::output::{moving, notes, origins};
 use crate::plan::layout::TASK_LIST;
@@ -22,6 +22,7 @@ use crate::report::summary::{self, Summary};
 use crate::report::{moves, outdated};
 use crate::run::Run;
 use crate::runner::interface::{Namespace, Runner};
+use crate::runner::tally::Tally;
 use crate::runner::tracker::{Followed, Tracker};
 use crate::spec::Mode;
 use anyhow::Result;
@@ -305,7 +306,7 @@ impl<'a> Session<'a> {
         if let Some(reduce) = &work.reduce {
             self.pins.hold_results(Some(&reduce.key)).await?;
         }
-        if kind == Kind::Job || work.pods == Pods::Batches {
+        if kind == Kind::Job || work.pods.have_journals() {
             batches.write_members(&work.name, &work.members()).await?;
         }
         if kind == Kind::Job && work.pods != Pods::Batches {
@@ -357,11 +358,8 @@ impl<'a> Session<'a> {
         let age =
             submission.created.and_then(|created| Timestamp::now().duration_since(created).try_into().ok());
         let _shown = events.begin(Activity::Following(age.unwrap_or_default()));
-        let batched = submission.members.as_ref().map(|members| Counts {
-            total: members.iter().flatten().filter(|key| plan.task(key).is_some()).count(),
-            ..Counts::default()
-        });
-        let tracker = &RefCell::new(Tracker { batched, retries: submission.retries, ..Tracker::default() });
+        let tally = submission.members.as_ref().map(|members| Tally::new(plan, members));
+        let tracker = &RefCell::new(Tracker { tally, retries: submission.retries, ..Tracker::default() });
         let followed = Followed { plan, submission, tracker };
         let supervisor = Supervisor {
             run,
@@ -406,6 +404,7 @@ impl<'a> Session<'a> {
             }
         };
         let mut history = tokio::join!(following, downloading).0?;
+        supervisor.take_ended();
         events.send(Event::Tasks(followed.progress(Timestamp::now())));
         supervisor.add_logs(&mut history).await;
         self.clean_up(submission).await?;

@@ -96,11 +96,14 @@ impl Supervisor<'_, '_> {
     }
 
     /// The attempts of tasks that have ended since the last call. They are noted in the history.
-    fn take_ended(&self) -> Vec<(String, State)> {
+    pub(super) fn take_ended(&self) -> Vec<(String, State)> {
         let Followed { plan, submission, tracker } = self.followed;
         let mut ended = take(&mut tracker.borrow_mut().ended);
         ended.extend(self.results.borrow_mut().ended.remove(submission.name()).unwrap_or_default());
         ended.retain(|(key, _)| plan.task(key).is_some());
+        if let Some(tally) = &mut tracker.borrow_mut().tally {
+            ended.iter().for_each(|(key, state)| tally.note(key, state, submission.retries));
+        }
         self.history.borrow_mut().note_ended(self.run.spec, &ended);
         ended
     }

@@ -4,7 +4,7 @@ use super::pace::Pace;
 use super::pins::Pins;
 use super::room::LONG_UPLOAD;
 use crate::event::{Activity, Event};
-use crate::manifest::{batch, script};
+use crate::manifest::{batch, script, worker};
 use crate::plan::layout::{INCLUDES, INPUTS, LIST, REFERENCES, SCRIPT, UNPACK};
 use crate::plan::window::Portion;
 use crate::plan::{Placed, Plan, Pods, Task, Work, digest};
@@ -13,6 +13,7 @@ use crate::store::{Deferred, Location, Tree, Trees, Volume};
 use anyhow::{Context, Result, bail, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_client_base::volume::{PARALLEL, Progress, printable, walk};
+use gaggle_worker::paths;
 use indicatif::ProgressBar;
 use std::collections::{BTreeSet, HashSet};
 use std::convert::Infallible;
@@ -31,7 +32,7 @@ struct Signal<'a> {
     at: Location,
     /// The indexes of the inputs that no earlier signal has followed.
     inputs: Range<usize>,
-    /// Set for the script of a batch. The marker of a directory is empty.
+    /// Set for a part of the task list, or the script of a batch. The marker of a directory is empty.
     tasks: Option<Vec<&'a Task>>,
 }
 
@@ -42,7 +43,7 @@ struct Inputs<'a> {
     signals: Vec<Signal<'a>>,
     /// For each pod, without their sizes.
     portions: Vec<Portion>,
-    /// The sizes of those that travel in scripts.
+    /// The sizes of those that travel in the list or in scripts.
     packed: Vec<u64>,
     seen: HashSet<PathBuf>,
 }
@@ -52,11 +53,14 @@ impl<'a> Inputs<'a> {
         let Run { plan, volume: Volume { store, root }, .. } = run;
         let mut inputs = Self::default();
         let top = &root.join(INPUTS);
-        if work.pods == Pods::Batches {
+        if work.pods.have_journals() {
             let dir = run.batches.root.join(&work.name);
             let present: HashSet<_> =
                 store.list(&dir, 1).await?.into_iter().map(|entry| entry.path).collect();
-            let named = work.pods().into_iter().map(|(pod, tasks)| (pod.clone() + SCRIPT, pod, tasks));
+            let name = |index, pod: &str| {
+                if work.pods == Pods::Queue { paths::part(index) } else { format!("{pod}{SCRIPT}") }
+            };
+            let named = (0..).zip(work.pods()).map(|(index, (pod, tasks))| (name(index, &pod), pod, tasks));
             for (name, pod, tasks) in named.filter(|(name, ..)| !present.contains(name)) {
                 inputs.packed.extend(tasks.iter().filter_map(|task| Some(plan.packed_input(task)?.1.size)));
                 let unpacked = tasks.iter().filter(|task| plan.packed_input(task).is_none());
@@ -103,6 +107,7 @@ pub(crate) struct Upload<'a> {
     run: &'a Run<'a>,
     deferred: Deferred<'a>,
     signals: Vec<Signal<'a>>,
+    pods: Pods,
     pub progress: Rc<Progress>,
     pub pace: Rc<Pace<'a>>,
     has_files: bool,
@@ -163,7 +168,7 @@ impl<'a> Upload<'a> {
         let signals =
             stream::iter(signals).map(|signal| unless_given(run, signal, &deferred.0)).buffered(PARALLEL);
         let signals = signals.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
-        Ok(Self { run, deferred, signals, progress, pace, has_files })
+        Ok(Self { run, deferred, signals, pods: work.pods, progress, pace, has_files })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -203,7 +208,12 @@ impl<'a> Upload<'a> {
             };
             let tasks = tasks.into_iter().map(|task| Ok((task, read_packed(plan, task)?)));
             let tasks = tasks.collect::<Result<Vec<_>>>()?;
-            volume.store.write(&at, batch::script(spec, plan, &tasks)).await?;
+            if self.pods == Pods::Batches {
+                volume.store.write(&at, batch::script(spec, plan, &tasks)).await?;
+            } else if volume.store.list(&at, 0).await?.is_empty() {
+                // Another command may have written the part with other tasks, and leases name offsets in that one.
+                volume.store.write(&at, worker::part(spec, plan, &tasks)).await?;
+            }
             for content in tasks.into_iter().filter_map(|(_, content)| content) {
                 progress.bar.inc(content.len() as u64);
                 progress.copied(content.len() as u64);

@@ -3,9 +3,10 @@
 use super::interface::{Location, Store};
 use super::volume::Volume;
 use crate::plan::layout::{BATCHES, JOURNAL, KEYS};
-use crate::plan::{Found, Members, journal};
+use crate::plan::{Found, Members};
 use anyhow::{Context, Result};
 use gaggle_base::listing::Entry;
+use gaggle_worker::journal;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 

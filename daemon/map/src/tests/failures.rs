@@ -1,11 +1,11 @@
 //! What a run makes of failed tasks.
 
 use super::{plan, said};
-use crate::plan::facts::Facts;
 use crate::plan::sizing::Sizer;
 use crate::plan::{History, Results, State, Stored, decide};
 use crate::report::summary::Summary;
 use gaggle_base::capacity::NodeCapacity;
+use gaggle_worker::facts::Facts;
 use gaggle_workflow::record::Phase;
 
 fn failed(node: &str, message: &str) -> State {

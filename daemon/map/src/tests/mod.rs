@@ -88,11 +88,11 @@ pub(crate) fn plan(line: &str) -> Result<(Spec, Plan)> {
     plan_of(&spec).map(|plan| (spec, plan))
 }
 
-/// All tasks under the name `name`: in a pod each, in one batch, or none but the reduce step.
+/// All tasks under the name `name`: in a pod each, in one part or batch, or none but the reduce step.
 fn work(plan: &Plan, pods: Pods) -> Work<'_> {
     let groups = match pods {
         Pods::Tasks => plan.tasks.iter().map(|task| vec![task]).collect(),
-        Pods::Batches => vec![plan.tasks.iter().collect()],
+        Pods::Queue | Pods::Batches => vec![plan.tasks.iter().collect()],
         Pods::Reduce => Vec::new(),
     };
     let reduce = crate::plan::Results::new(plan).reduce("w").filter(|_| pods == Pods::Reduce);

@@ -44,7 +44,7 @@ fn made(line: &str) -> BTreeMap<&'static str, Value> {
     let portable = results.portable_key(None);
     made.insert("other keys", json!([plan.recipe, reduce.key, reduce.list, portable, packed.as_input()]));
     made.insert("workflow", workflow(&Work { reduce: results.reduce(""), ..work(plan, Pods::Tasks) }));
-    made.insert("batch workflow", workflow(&work(plan, Pods::Batches)));
+    made.insert("queue workflow", workflow(&work(plan, Pods::Queue)));
     made.insert("trial", json!(pod::trial(spec, "name")));
     made.insert("task list", text(job::task_list(spec, plan, &work(plan, Pods::Tasks))));
     reduce.elsewhere.insert(packed.key.clone(), packed.into());

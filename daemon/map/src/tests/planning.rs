@@ -6,9 +6,8 @@ use crate::manifest::job::{self, Profile, SINGLE_NODE};
 use crate::manifest::script::result_patterns;
 use crate::manifest::workflow::{self, Workflow};
 use crate::plan::links::hollow;
-use crate::plan::{Pods, Results, Stored, Work, repeated};
+use crate::plan::{Pods, Results, Stored, Work, division, repeated};
 use crate::runner::workflow::status;
-use crate::spec::BatchSize;
 use clap::Parser;
 use gaggle_base::listing::{Entry, Kind};
 use serde_json::{Value, json};
@@ -192,7 +191,7 @@ fn placeholders_and_parameters_that_do_not_match_are_refused() {
 fn tasks_beyond_one_workflow_are_left_for_the_next() {
     let (spec, plan) = plan("--param s=1..20000 --gpus 2 --reduce {inputs} -- x {s}").unwrap();
     let mut work = Work { reduce: Results::new(&plan).reduce(""), ..work(&plan, Pods::Tasks) };
-    work.groups.truncate(workflow::capacity(&plan, Pods::Tasks, &work.groups));
+    work.groups.truncate(workflow::capacity(&plan, &work.groups));
     assert!((10_000..20_000).contains(&work.groups.len()), "{}", work.groups.len());
     let workflow = Workflow::new(&spec, &plan, &work).to_json();
     let items = &workflow["spec"]["templates"][0]["steps"][0][0]["withItems"];
@@ -204,16 +203,28 @@ fn tasks_beyond_one_workflow_are_left_for_the_next() {
 }
 
 #[test]
-fn the_largest_run_fits_one_workflow_of_batches() {
-    let (spec, plan) = plan("--param s=1..100000 --batch auto -- x {s}").unwrap();
-    let batches =
-        BatchSize::Auto.divide(&spec, &[], &vec![Default::default(); plan.tasks.len()], Default::default());
-    let batches: Vec<Vec<_>> =
-        batches.iter().map(|batch| batch.iter().map(|index| &plan.tasks[*index]).collect()).collect();
-    assert_eq!((workflow::capacity(&plan, Pods::Batches, &batches), batches.concat().len()), (100, 100_000));
-    let workflow =
-        Workflow::new(&spec, &plan, &Work { groups: batches, ..work(&plan, Pods::Batches) }).to_json();
-    assert!(status::submission(&workflow).recipe == Some(plan.recipe) && workflow.to_string().len() < 20_000);
+fn the_largest_run_fits_one_workflow_of_workers() {
+    let (spec, plan) = plan("--param s=1..100000 --batch auto --retries 3 -- x {s}").unwrap();
+    let groups = division::parts(&plan, &Vec::from_iter(&plan.tasks));
+    assert_eq!((groups.len(), groups.concat().len()), (100, 100_000));
+    let workflow = Workflow::new(&spec, &plan, &Work { groups, ..work(&plan, Pods::Queue) }).to_json();
+    let submission = status::submission(&workflow);
+    assert_eq!((submission.pods, submission.retries, submission.recipe), (Pods::Queue, 3, Some(plan.recipe)));
+    assert!(workflow.to_string().len() < 5_000);
+}
+
+#[test]
+fn a_part_of_the_task_list_waits_for_few_uploads() {
+    let dir = tempfile::tempdir().unwrap();
+    let sizes = [3 << 20, 1 << 20, 1 << 20].into_iter().chain([5000; 65]).chain([10; 100]);
+    let files = sizes.enumerate().map(|(index, size)| {
+        let path = dir.path().join(index.to_string());
+        fs::write(&path, vec![0; size]).unwrap();
+        format!("{} ", path.display())
+    });
+    let (_, plan) = plan(&(files.collect::<String>() + "-- x {input}")).unwrap();
+    let parts = division::parts(&plan, &Vec::from_iter(&plan.tasks));
+    assert_eq!(Vec::from_iter(parts.iter().map(Vec::len)), [1, 1, 64, 102]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ mod workloads;
 use super::facts::Offer;
 use super::power::Power;
 use super::{Daemon, Milestone, storage};
-use crate::guard::Guard;
+use crate::guard::{Guard, agent_dir};
 use crate::node::datadir::DataDir;
 use crate::node::keys;
 use crate::node::options::NodeKind;
@@ -71,6 +71,8 @@ impl Daemon {
 
         let mut offer = Offer::new(&options, started_ms, api.port);
         offer.labels.extend(storage::labels(|problem| report(Milestone::Problem(problem))));
+        let runs_workers = gaggle_agent::can_run_workers(&agent_dir(&options.data_dir));
+        offer.labels.insert(gaggle_worker::NODE_LABEL.into(), runs_workers.to_string());
         offer.labels.extend((options.kind == NodeKind::Guest).then(|| (GUEST_LABEL.into(), "true".into())));
         offer
             .labels

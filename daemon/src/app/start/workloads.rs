@@ -7,7 +7,7 @@ use crate::app::watches::derived;
 use crate::app::{Milestone, network, notes, sharing, sleep, storage};
 use crate::control;
 use crate::guard::{Guard, agent_dir};
-use crate::remote::{self, ClusterImages, ClusterPods};
+use crate::remote::{self, ClusterImages, ClusterPods, ClusterQueues};
 use axum::Router;
 use gaggle_agent::engine::{Caps, Processes};
 use gaggle_agent::{Agent, AgentConfig, ApiPlace};
@@ -66,6 +66,7 @@ impl Workloads {
             peers: Arc::new(images.clone()),
             tokens: cluster.tokens.clone(),
             storage: Some(mounts.clone()),
+            queues: Some(Arc::new(ClusterQueues::start(view, transport, consensus, store.clone())?)),
             network: network.network.as_ref().map(gaggle_network::Network::pods),
         };
         let agent = Agent::start(agent_config(setup, api), dependencies);

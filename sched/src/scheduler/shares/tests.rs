@@ -1,7 +1,7 @@
 use super::*;
 use crate::controller::harness::World;
 use crate::scheduler::tests::{asking, node, place_of, why};
-use crate::scheduler::{Lead, Round, schedule};
+use crate::scheduler::{Lead, Round, outranked_since, schedule};
 use k8s_openapi::api::batch::v1::Job;
 use proptest::prelude::*;
 use serde_json::json;
@@ -71,6 +71,26 @@ fn a_second_user_takes_the_next_free_place() {
             assert_eq!(lab.schedule(), [""; 0]);
             assert_eq!(lab.finish("long-0"), ["short-0"], "{second}, {cpus} CPUs");
         }
+    }
+}
+
+#[test]
+fn a_pod_is_outranked_only_until_the_shares_are_even() {
+    for (first, second) in [("one", "two"), ("lab/ann", "lab/ann")] {
+        let mut lab = Lab::with_cpus("3");
+        lab.submit(first, "long", 9, 0);
+        lab.schedule();
+        let running = lab.pods[2].clone();
+        let is_outranked = |lab: &Lab| outranked_since(&lab.world.store, &running).is_some();
+        assert!(!is_outranked(&lab), "its own run is no rival");
+        lab.submit(second, "low", 1, -1);
+        lab.schedule();
+        assert!(!is_outranked(&lab), "nor is a pod with a lower priority");
+        lab.submit(second, "short", 9, 0);
+        lab.schedule();
+        assert!(is_outranked(&lab));
+        assert_eq!(lab.finish("long-0"), ["short-0"]);
+        assert!(!is_outranked(&lab), "three places cannot be shared more evenly");
     }
 }
 

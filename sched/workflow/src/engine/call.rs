@@ -3,6 +3,7 @@
 use super::variables::Scope;
 use super::{Outcome, Pass};
 use crate::limits::{MAX_DEPTH, MAX_VALUE_BYTES};
+use crate::pool::QUEUE;
 use crate::record::{Kind, Node, Phase, Values};
 use crate::spec::{Metric, Template};
 use std::sync::Arc;
@@ -93,6 +94,9 @@ impl Pass<'_> {
         }
         match node.kind {
             _ if !node.admitted => Ok(()),
+            Kind::Steps if node.path.is_empty() && template.annotations.contains_key(QUEUE) => {
+                self.advance_pool(node, template)
+            }
             Kind::Steps => self.advance_steps(node, template),
             Kind::Dag => self.advance_dag(node, template),
             Kind::Retry => self.advance_retry(node, template),

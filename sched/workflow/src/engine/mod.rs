@@ -18,6 +18,7 @@ mod memoize;
 mod metrics;
 mod pod;
 mod pod_spec;
+mod pool;
 mod references;
 mod restarts;
 mod resubmit;
@@ -28,6 +29,7 @@ mod values;
 mod variables;
 
 pub(crate) use loops::format_number;
+pub(crate) use pod::failure;
 pub(crate) use pod_spec::container_order;
 pub(crate) use root::{Beginning, begin};
 

@@ -236,7 +236,7 @@ fn ending(container: &str, end: &Value) -> String {
     with_detail(format!("{container}: {} (exit code {})", text(&end["reason"]), end["exitCode"]), end)
 }
 
-fn failure(status: &Value) -> String {
+pub(crate) fn failure(status: &Value) -> String {
     let failed = containers(status).find_map(|container| {
         let end = &container["state"]["terminated"];
         (end["exitCode"].as_i64()? != 0).then(|| ending(text(&container["name"]), end))

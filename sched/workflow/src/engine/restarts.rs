@@ -32,11 +32,17 @@ impl Pass<'_> {
         tried.iter().filter_map(|(_, host)| host.label(HOSTNAME).map(Into::into)).collect()
     }
 
-    /// Adds the nodes on which this step has failed to the pod's [`AVOID_NODES`], if it has that annotation.
+    /// Adds the nodes on which this step has failed, and those that its pool avoids, to the pod's [`AVOID_NODES`], if it has
+    /// that annotation.
     pub(super) fn extend_avoided_nodes(&self, node: &Node, pod: &mut Pod) {
         if let Some(list) = pod.metadata.annotations.as_mut().and_then(|all| all.get_mut(AVOID_NODES)) {
             let given = Some(list.clone()).filter(|list| !list.is_empty());
-            *list = Vec::from_iter(given.into_iter().chain(self.failed_hosts(node, |_| true))).join(",");
+            let pool = node
+                .parent
+                .as_ref()
+                .and_then(|parent| Some(self.node(parent)?.workers.as_ref()?.demand.avoided.clone()));
+            let hosts = self.failed_hosts(node, |_| true).into_iter().chain(pool.unwrap_or_default());
+            *list = Vec::from_iter(given.into_iter().chain(hosts)).join(",");
         }
     }
 

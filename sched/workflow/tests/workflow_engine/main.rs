@@ -9,5 +9,6 @@ mod external;
 mod faults;
 mod fuzz;
 mod options;
+mod pool;
 mod validation;
 mod values;

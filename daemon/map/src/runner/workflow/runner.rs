@@ -5,10 +5,10 @@ use super::install::Installer;
 use super::preflight::Preflight;
 use super::{image, status, stopping};
 use crate::cluster::{Api, names, reason};
+use crate::event::Event;
 use crate::manifest::workflow::{self, Workflow};
 use crate::plan::decide::Division;
-use crate::plan::division::InputSizes;
-use crate::plan::layout::INPUTS;
+use crate::plan::division;
 use crate::plan::{History, Image, Kind, Plan, Pods, State, Submission, Task, Work};
 use crate::runner::follow::Follower;
 use crate::runner::interface::Runner;
@@ -16,7 +16,7 @@ use crate::runner::tracker::Followed;
 use crate::runner::trial::{Trials, check_entrypoint};
 use crate::runner::zone;
 use crate::spec::Spec;
-use crate::store::{Location, MapVolume, SharedVolumes};
+use crate::store::SharedVolumes;
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -24,6 +24,7 @@ use gaggle_base::capacity::NodeCapacity;
 use gaggle_client_base::query::Query;
 use gaggle_client_base::usage;
 use gaggle_client_base::workflow::{WORKFLOWS, is_finished};
+use gaggle_worker::NODE_LABEL;
 use gaggle_workflow::names::WORKFLOW;
 use gaggle_workflow::submit::Change;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
@@ -33,8 +34,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// Requests at a time.
 const PARALLEL: usize = 8;
-/// A smaller input is fetched about as fast as its holders are looked up.
-const MIN_LOCATED_BYTES: u64 = 256 << 10;
+const NO_WORKERS: &str = "Each task gets a container in spite of --batch, since a node cannot run workers: it has release \
+                          0.4.0, or its data directory is mounted noexec. `gaggle get nodes --show-labels` shows \
+                          gaggle.dev/workers=true for the others.";
 
 pub(crate) struct Workflows<'a> {
     api: Api<'a>,
@@ -72,31 +74,14 @@ impl<'a> Workflows<'a> {
         settled
     }
 
-    async fn input_sizes(&self, plan: &Plan, tasks: &[&Task]) -> InputSizes {
-        let in_place =
-            tasks.iter().flat_map(|task| plan.in_place(Some(task))).map(|file| file.attributes.size);
-        let uploads: Vec<_> = tasks.iter().map(|task| plan.uploaded_bytes(task)).collect();
-        let fullness = MapVolume::new(self.api.client, &self.api.spec.volume).fullness().await;
-        let gauges = fullness.into_iter().flat_map(|it| [it.bytes, it.volume]);
-        InputSizes::new(
-            in_place.fold(0, u64::saturating_add),
-            &uploads,
-            gauges.flatten().map(|it| it.limit).min(),
-        )
-    }
-
-    /// The nodes that store a task's first input already.
-    async fn holders(&self, plan: &Plan, task: &Task) -> Result<BTreeSet<String>> {
-        let is_large =
-            |source| plan.files.versions.get(source).is_some_and(|file| file.size >= MIN_LOCATED_BYTES);
-        let at = match (plan.in_volumes(Some(task)).next(), plan.uploads(task).next()) {
-            (Some(file), _) => Location::root(&file.volume).join(&file.path),
-            (_, Some(placed)) if is_large(placed.source) => {
-                Location::root(&self.api.spec.volume).join(INPUTS).join(placed.path)
-            }
-            _ => return Ok(BTreeSet::new()),
-        };
-        SharedVolumes(self.api).remote(&at)?.holders().await
+    /// A leader of release 0.4.0 has no queues, and any node may become the leader.
+    async fn can_run_workers(&self) -> Result<bool> {
+        let nodes = self.api.nodes_with(format!("{NODE_LABEL}=true")).await?.unwrap_or_default();
+        let can_all = nodes.iter().all(|node| node.selected || !node.ready);
+        if !can_all {
+            self.api.events.send(Event::Hint(NO_WORKERS));
+        }
+        Ok(can_all)
     }
 }
 
@@ -173,19 +158,16 @@ impl Runner for Workflows<'_> {
 
     async fn divide<'a>(&self, plan: &Plan, tasks: &[&'a Task]) -> Result<Division<'a>> {
         self.api.require_quorum().await?;
-        let mut pods = Pods::Tasks;
-        let mut groups: Vec<_> = tasks.iter().map(|task| vec![*task]).collect();
-        if let Some(size) = self.api.spec.policy.batch.filter(|_| !tasks.is_empty()) {
-            let nodes =
-                self.api.nodes(None).await?.context("--batch needs the role edit in the namespace")?;
-            let holders = stream::iter(tasks).map(|task| self.holders(plan, task)).buffered(PARALLEL);
-            let holders: Vec<_> = holders.try_collect().await?;
-            let batches = size.divide(self.api.spec, &nodes, &holders, self.input_sizes(plan, tasks).await);
-            pods = Pods::Batches;
-            groups = batches.iter().map(|batch| batch.iter().map(|at| tasks[*at]).collect()).collect();
+        if self.api.spec.policy.batch.is_some() && !tasks.is_empty() && self.can_run_workers().await? {
+            return Ok(Division {
+                kind: Kind::Workflow,
+                pods: Pods::Queue,
+                groups: division::parts(plan, tasks),
+            });
         }
-        groups.truncate(workflow::capacity(plan, pods, &groups));
-        Ok(Division { kind: Kind::Workflow, groups })
+        let mut groups: Vec<_> = tasks.iter().map(|task| vec![*task]).collect();
+        groups.truncate(workflow::capacity(plan, &groups));
+        Ok(Division { kind: Kind::Workflow, pods: Pods::Tasks, groups })
     }
 
     async fn submit(&self, plan: &Plan, work: &Work<'_>) -> Result<Submission> {
@@ -208,6 +190,9 @@ impl Runner for Workflows<'_> {
             false => Ok(None),
         };
         let why_no_pod = async || {
+            if submission.pods == Pods::Queue {
+                return Ok(client.summary(name).await?["status"]["message"].as_str().map(Into::into));
+            }
             let states = self.states(name).await?.unwrap_or_default().into_values();
             let waiting = states.filter(|state| !state.phase.is_finished() && !state.message.is_empty());
             Ok(waiting.map(|state| state.message).min())

@@ -5,6 +5,7 @@ use crate::plan::{History, Lifecycle, Pods, State, Submission};
 use gaggle_client_base::json::{items, text};
 use gaggle_client_base::workflow::is_finished;
 use gaggle_sched::scheduler::AWAIT_READS;
+use gaggle_workflow::pool::{QUEUE, TaskList};
 use gaggle_workflow::record::Phase;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde::Deserialize;
@@ -19,6 +20,7 @@ pub(crate) fn submission(workflow: &Value) -> Submission {
     let reduce = steps.filter(|step| step["withItems"].is_null()).find_map(|step| key_in(&step["arguments"]));
     let template = &spec["templates"][1];
     let recipe = metadata["annotations"][RECIPE].as_str().map(str::to_owned);
+    let list = serde_json::from_str::<TaskList>(text(&spec["templates"][0]["annotations"][QUEUE])).ok();
     let name = text(&metadata["name"]).to_owned();
     let uid = text(&metadata["uid"]).into();
     let api_version = text(&workflow["apiVersion"]).into();
@@ -31,24 +33,39 @@ pub(crate) fn submission(workflow: &Value) -> Submission {
             Value::Null => Lifecycle::Running,
             _ => Lifecycle::Stopping,
         },
-        pods: if recipe.is_some() { Pods::Batches } else { Pods::Tasks },
+        pods: match (&list, &recipe) {
+            (Some(_), _) => Pods::Queue,
+            (None, Some(_)) => Pods::Batches,
+            (None, None) => Pods::Tasks,
+        },
         recipe,
         keys: keys.collect(),
         reduce: reduce.map(str::to_owned),
         members: None,
-        retries: text(&template["retryStrategy"]["limit"]).parse().unwrap_or(0),
+        retries: list
+            .map(|list| list.retries)
+            .or(text(&template["retryStrategy"]["limit"]).parse().ok())
+            .unwrap_or(0),
         has_secret: items(&template["volumes"]).iter().any(|volume| volume["name"] == SECRETS),
         reads_in_place: items(&template["volumes"]).iter().any(|volume| volume["name"] == IN_PLACE),
         awaits_inputs: template["metadata"]["annotations"][AWAIT_READS] == "true",
     }
 }
 
-/// Gives each of its pods a state, from the finished Workflow.
+/// Gives each of its pods a state, from the finished Workflow. The parts of a task list get that of the whole, which explains the
+/// tasks that are in no journal.
 pub(crate) fn add_end(history: &mut History, submission: &Submission, ended: &Value) {
-    let mut states = states(ended);
-    let ends = submission.pod_keys().map(|key| (key.clone(), states.remove(key).unwrap_or_default()));
-    history.states.extend(ends);
     let status = &ended["status"];
+    let whole = (submission.pods == Pods::Queue).then(|| State {
+        phase: Phase::deserialize(&status["phase"]).unwrap_or_default(),
+        message: text(&status["message"]).into(),
+        ..State::default()
+    });
+    let mut states = states(ended);
+    let ends = submission
+        .pod_keys()
+        .map(|key| (key.clone(), states.remove(key).or(whole.clone()).unwrap_or_default()));
+    history.states.extend(ends);
     let is_cut_off = status["phase"] == "Error" && history.states.values().any(State::was_stopped);
     if is_cut_off || ended["spec"]["shutdown"].is_string() {
         history.stop = Some(format!("{} ended first ({})", submission.name(), text(&status["message"])));

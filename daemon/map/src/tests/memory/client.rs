@@ -258,11 +258,16 @@ impl Runner for Client<'_> {
         let size = self.spec.policy.batch.map_or(1, |size| size.of_each(tasks.len(), 2));
         let groups = tasks.chunks(size).take(self.capacity).map(<[_]>::to_vec).collect();
         let kind = self.request(|cluster| cluster.kind).await;
-        Ok(Division { kind, groups })
+        let pods = match (self.spec.policy.batch, kind) {
+            (None, _) => Pods::Tasks,
+            (Some(_), Kind::Workflow) => Pods::Queue,
+            (Some(_), Kind::Job) => Pods::Batches,
+        };
+        Ok(Division { kind, pods, groups })
     }
 
     async fn submit(&self, plan: &Plan, work: &Work<'_>) -> Result<Submission> {
-        let is_batched = work.pods == Pods::Batches;
+        let is_batched = work.pods.have_journals();
         let pod = |key, commands| Pod { key, commands, phase: Some(Phase::Pending), was_stopped: false };
         let pods = work.groups.iter().enumerate().map(|(index, tasks)| {
             let key = if is_batched { batch_key(index) } else { tasks[0].key.clone() };

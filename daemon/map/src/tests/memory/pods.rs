@@ -3,6 +3,7 @@
 use crate::plan::{Kind, Lifecycle, Pods, Submission};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use gaggle_client_base::volume::serve::{NamedFile, attributes_of};
+use gaggle_worker::{list, paths};
 use gaggle_workflow::record::Phase;
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -144,8 +145,16 @@ impl Cluster {
             return;
         };
         let pod = &mut pods[at];
-        let batch = (submission.pods == Pods::Batches).then(|| format!("{directory}/{}", pod.key));
-        let script = batch.as_ref().map(|batch| self.read(&format!("{batch}.sh")));
+        // Each part of a task list stands for the worker that takes it. Any node's journal may get a record.
+        let is_queue = submission.pods == Pods::Queue;
+        let writer = if is_queue {
+            paths::files_of(["a", "b"][self.random.random_range(0..2)], 0)
+        } else {
+            pod.key.clone()
+        };
+        let batch = submission.pods.have_journals().then(|| format!("{directory}/{writer}"));
+        let file = if is_queue { paths::part(at as u32) } else { format!("{}.sh", pod.key) };
+        let script = batch.as_ref().map(|_| self.read(&format!("{directory}/{file}")));
         let command = &pod.commands[0];
         let in_place = self.read_in_place(submission.name(), &command.input);
         let others: Vec<_> =
@@ -245,7 +254,11 @@ impl Cluster {
             });
             return parts.collect::<Option<String>>().map(|parts| format!("{}{parts}", command.settings));
         }
-        let packed = batch.and_then(|script| printed(script, &command.input.replacen("v/", "/gaggle/", 1)));
+        let path = command.input.replacen("v/", "/gaggle/", 1);
+        let listed = batch.and_then(|part| list::tasks(part.as_bytes())).into_iter().flatten();
+        let listed = listed.filter_map(|(_, task)| task.packed).find(|file| file.path == path.as_bytes());
+        let listed = listed.map(|file| String::from_utf8(file.content).unwrap());
+        let packed = listed.as_deref().or(batch.and_then(|script| printed(script, &path)));
         let input = match &in_place {
             Some(InPlace::Read(content)) => content,
             _ => packed.or(self.read(&command.input))?,

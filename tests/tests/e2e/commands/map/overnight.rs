@@ -73,10 +73,10 @@ says 'set two calib key' 'wc /gaggle/inputs/'; [ ! -e out/2 ]; soon no lists pod
 "#;
 
 /// Every task fails on the node `$faulty`. Each node has one place, and the other holds its first task until three have failed.
-/// A failure takes a second, so that the other node has time to get a task. `put_input` copies a file to the inputs in the volume.
+/// `put_input` copies a file to the inputs in the volume.
 pub(crate) const FAULTY: &str = r#"
 cpus=$(kubectl get node $faulty -o 'jsonpath={.status.allocatable.cpu}'); gate=go$RANDOM$RANDOM
-line="[ \$GAGGLE_NODE != $faulty ] || { sleep 1; exit 1; }; until [ -e /gaggle/inputs/$gate -o -e /gaggle/stored/$gate ]; do sleep 0.2; done && echo {n}"
+line="[ \$GAGGLE_NODE != $faulty ] && until [ -e /gaggle/inputs/$gate -o -e /gaggle/stored/$gate ]; do sleep 0.2; done && echo {n}"
 run() { start -o out $batch --cpu $((cpus * 600))m "$@" -- sh -c "$line"; }
 run --param n=1..6 --report report.json; soon says 'first failure'; soon grep '[3-5] failed' ~/said; touch $gate; put_input $gate; ends 0
 says '6 done' "started again (after failing on $faulty)" "that other nodes finished"; report "max(x['attempts'] for x in t) == 2"

@@ -1,0 +1,237 @@
+//! The queue of one submission. Pure: times are passed in, as durations since any fixed moment.
+
+mod backlog;
+mod demand;
+mod pace;
+mod tasks;
+#[cfg(test)]
+mod tests;
+mod trials;
+
+pub(crate) use backlog::Home;
+pub(crate) use demand::{Surroundings, is_due};
+pub(crate) use tasks::Listed;
+
+use backlog::Choice;
+use gaggle_worker::journal::{End, Record};
+use gaggle_worker::protocol::{Ask, Ended, Lease};
+use gaggle_workflow::pool::TaskList;
+use pace::Pace;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tasks::{State, Tasks};
+use trials::{Allowance, Trials};
+
+/// A task's position in the whole list.
+pub(crate) type Id = usize;
+/// A node's name.
+pub(crate) type Node = Arc<str>;
+/// The UID of a worker's pod.
+pub(crate) type Uid = Arc<str>;
+
+/// How far a worker looks among the repeats for one that it may take.
+const MAX_REPEATS_SEEN: usize = 1000;
+
+/// A pod that has a node.
+#[derive(Default)]
+struct Worker {
+    node: Node,
+    /// The nodes that its pod was to avoid. If it is on one of them, no other was possible.
+    avoided: BTreeSet<Node>,
+    /// When it first asked.
+    started: Option<Duration>,
+    holding: BTreeSet<Id>,
+    /// When its running attempt began.
+    running_since: Option<Duration>,
+    idle_since: Option<Duration>,
+    /// Since when it has found only tasks for other nodes.
+    starved_since: Option<Duration>,
+    is_dismissed: bool,
+}
+
+/// How a worker's pod has ended.
+pub(crate) enum Exit {
+    /// It has succeeded, or was deleted or lost with its node.
+    Blameless,
+    /// With the message of its container.
+    Failed(String),
+}
+
+#[derive(Default)]
+pub(crate) struct Queue {
+    tasks: Tasks,
+    parts: u32,
+    all_parts: u32,
+    workers: BTreeMap<Uid, Worker>,
+    pace: Pace,
+    trials: Trials,
+    /// Nothing is leased until the queue knows what has run, and what workers hold.
+    is_open: bool,
+    surroundings: Surroundings,
+    /// Since when tasks have waited while no worker was at work.
+    unserved_since: Option<Duration>,
+    /// The workers that have failed without a task since the last success, by node.
+    false_starts: BTreeMap<Node, u32>,
+    /// The last failure of a worker that is in no journal, and so is only told in the report.
+    last_failure: Option<String>,
+}
+
+impl Queue {
+    pub(crate) fn new(list: &TaskList) -> Self {
+        let mut queue = Self { all_parts: list.parts, ..Self::default() };
+        queue.tasks.retries = list.retries;
+        queue
+    }
+
+    /// The index of the part that [`Self::add_part`] takes next.
+    pub(crate) fn next_part(&self) -> Option<u32> {
+        (self.parts < self.all_parts).then_some(self.parts)
+    }
+
+    pub(crate) fn add_part(&mut self, tasks: Vec<Listed>) {
+        tasks.into_iter().for_each(|task| self.tasks.push(self.parts, task));
+        self.parts += 1;
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.tasks.all.len()
+    }
+
+    /// Takes in a record from the journal of this node. It may be known already.
+    pub(crate) fn add_record(&mut self, record: &Record, node: &Node, now: Duration) {
+        match (self.tasks.with_key(&record.key), &record.end) {
+            (Some(id), End::Failed(failure)) => self.tasks.fail(id, failure.attempt, node.clone(), now),
+            (Some(id), _) => self.tasks.set(id, State::Succeeded),
+            (None, _) => {}
+        }
+    }
+
+    /// Comes after the journals were read.
+    pub(crate) fn open(&mut self) {
+        self.is_open = true;
+    }
+
+    pub(crate) fn add_worker(&mut self, uid: &Uid, node: Node, avoided: BTreeSet<Node>) {
+        self.workers.insert(uid.clone(), Worker { node, avoided, ..Worker::default() });
+    }
+
+    pub(crate) fn has_heard(&self, uid: &Uid) -> bool {
+        self.workers.get(uid).is_some_and(|worker| worker.started.is_some())
+    }
+
+    /// Whether the worker may have committed records that it has not reported.
+    pub(crate) fn may_have_unreported(&self, uid: &Uid) -> bool {
+        self.workers.get(uid).is_some_and(|worker| worker.started.is_none() || !worker.holding.is_empty())
+    }
+
+    pub(crate) fn is_dismissed(&self, uid: &Uid) -> bool {
+        self.workers.get(uid).is_none_or(|worker| worker.is_dismissed)
+    }
+
+    /// Takes in what a worker says. Returns the leases that it must drop.
+    pub(crate) fn hear(&mut self, uid: &Uid, ask: &Ask, now: Duration) -> Vec<Lease> {
+        let Some(worker) = self.workers.get_mut(uid) else { return ask.holding.clone() };
+        worker.started.get_or_insert(now);
+        worker.running_since = ask.running_micros.map(|age| now.saturating_sub(Duration::from_micros(age)));
+        self.pace.add(ask.finished, Duration::from_micros(ask.finished_micros), now);
+        for Ended { lease, has_succeeded } in &ask.ended {
+            let Some(id) = self.tasks.of_lease(*lease) else { continue };
+            if *has_succeeded {
+                self.tasks.set(id, State::Succeeded);
+                self.false_starts.remove(&worker.node);
+                self.trials.note_success(&worker.node);
+            } else {
+                self.trials.note_failure(&worker.node, now);
+                self.tasks.fail(id, lease.attempt, worker.node.clone(), now);
+            }
+        }
+        let before = std::mem::take(&mut worker.holding);
+        let mut revoked = Vec::new();
+        for lease in &ask.holding {
+            match self.tasks.claim(*lease, uid) {
+                Some(id) => _ = worker.holding.insert(id),
+                None => revoked.push(*lease),
+            }
+        }
+        for id in before.into_iter().rev().filter(|id| !worker.holding.contains(id)) {
+            if self.tasks.all[id].state == State::Leased(uid.clone()) {
+                self.tasks.give_back(id, now);
+            }
+        }
+        worker.idle_since = worker.holding.is_empty().then(|| worker.idle_since.unwrap_or(now));
+        revoked
+    }
+
+    /// The next tasks of a worker that has none to run.
+    pub(crate) fn lease(&mut self, uid: &Uid, now: Duration) -> Vec<Lease> {
+        // Near the end, each worker gets no more than its share.
+        let size = self.pace.lease().min(self.tasks.backlog.len().div_ceil(self.workers.len().max(1))).max(1);
+        let Some(worker) = self.workers.get_mut(uid).filter(|it| self.is_open && !it.is_dismissed) else {
+            return Vec::new();
+        };
+        let size = match self.trials.allowance(&worker.node, &self.surroundings.ready, now) {
+            Allowance::One => usize::from(worker.holding.is_empty()),
+            Allowance::Nothing if !worker.avoided.contains(&worker.node) => 0,
+            _ => size,
+        };
+        let mut leases = Vec::new();
+        let mut is_alone = worker.holding.iter().any(|id| self.tasks.all[*id].runs_alone);
+        while leases.len() < size
+            && !is_alone
+            && let Some(id) = worker.choose(&mut self.tasks, &self.surroundings.ready, now)
+        {
+            self.tasks.set(id, State::Leased(uid.clone()));
+            worker.holding.insert(id);
+            worker.idle_since = None;
+            is_alone = self.tasks.all[id].runs_alone;
+            leases.push(self.tasks.all[id].lease);
+        }
+        leases
+    }
+
+    /// Comes after [the journal](Self::may_have_unreported) of its node was read.
+    pub(crate) fn remove_worker(&mut self, uid: &Uid, exit: Exit, now: Duration) {
+        let Some(Worker { node, mut holding, .. }) = self.workers.remove(uid) else { return };
+        holding.retain(|id| self.tasks.all[*id].state == State::Leased(uid.clone()));
+        if let Exit::Failed(why) = exit {
+            holding.iter().for_each(|id| self.tasks.all[*id].runs_alone = true);
+            if holding.len() <= 1 {
+                match holding.pop_first() {
+                    Some(only) => self.tasks.fail(only, self.tasks.all[only].lease.attempt, node, now),
+                    None => *self.false_starts.entry(node).or_default() += 1,
+                }
+                self.last_failure = Some(why);
+            }
+        }
+        holding.into_iter().rev().for_each(|id| self.tasks.give_back(id, now));
+    }
+}
+
+impl Worker {
+    fn choose(&mut self, tasks: &mut Tasks, ready: &BTreeSet<Node>, now: Duration) -> Option<Id> {
+        let may_repeat = |id: &Id| {
+            let task = &tasks.all[*id];
+            let is_best = !task.failed_on.contains(&self.node)
+                || task.failed_on.is_subset(&self.avoided)
+                || task.failed_on.is_superset(ready);
+            is_best && (self.holding.is_empty() || !task.runs_alone)
+        };
+        if let Some(id) = tasks.due(now).take(MAX_REPEATS_SEEN).find(may_repeat) {
+            return Some(id);
+        }
+        let starved = self.starved_since.map_or(Duration::ZERO, |since| now.saturating_sub(since));
+        match tasks.backlog.choose(&self.node, starved, ready) {
+            Choice::Local(id) => {
+                self.starved_since = None;
+                Some(id)
+            }
+            Choice::Other(id) => Some(id),
+            Choice::Later => {
+                self.starved_since.get_or_insert(now);
+                None
+            }
+            Choice::Nothing => None,
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The state of each task: its attempts, who holds it, and when it may run again.
+
+use super::backlog::{Backlog, Home};
+use super::{Id, Node, Uid};
+use gaggle_worker::protocol::Lease;
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+/// The wait before the first retry. Each further one is three times as long, so four retries outlast a server's restart.
+const FIRST_WAIT: Duration = Duration::from_secs(2);
+const MAX_WAIT: Duration = Duration::from_secs(300);
+
+/// A task as the list has it.
+pub(crate) struct Listed {
+    pub key: String,
+    pub offset: u32,
+    pub home: Home,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// In the backlog.
+    Waiting,
+    /// Among the repeats, and due at this time.
+    Repeated(Duration),
+    Leased(Uid),
+    Succeeded,
+    /// With no attempt left.
+    Failed,
+}
+
+pub(super) struct Task {
+    /// Its current attempt.
+    pub lease: Lease,
+    pub state: State,
+    pub failed_on: BTreeSet<Node>,
+    /// A worker has failed while it held this task and others. Alone in a worker, it shows whether it was the cause.
+    pub runs_alone: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Tasks {
+    /// In the order of the list, and so of their leases.
+    pub all: Vec<Task>,
+    pub backlog: Backlog,
+    /// The tasks that run again, by when they are due.
+    pub repeats: BTreeSet<(Duration, Id)>,
+    pub succeeded: usize,
+    pub failed: usize,
+    pub retries: u32,
+    by_key: HashMap<String, Id>,
+}
+
+impl Tasks {
+    pub(super) fn push(&mut self, part: u32, Listed { key, offset, home }: Listed) {
+        self.by_key.insert(key, self.all.len());
+        self.backlog.push(home);
+        let lease = Lease { part, offset, attempt: 0 };
+        self.all.push(Task { lease, state: State::Waiting, failed_on: BTreeSet::new(), runs_alone: false });
+    }
+
+    pub(super) fn with_key(&self, key: &str) -> Option<Id> {
+        self.by_key.get(key).copied()
+    }
+
+    pub(super) fn of_lease(&self, lease: Lease) -> Option<Id> {
+        let place = |lease: Lease| (lease.part, lease.offset);
+        self.all.binary_search_by_key(&place(lease), |task| place(task.lease)).ok()
+    }
+
+    /// The only way in which a state changes, so that the lists and the counts follow it.
+    pub(super) fn set(&mut self, id: Id, state: State) {
+        match std::mem::replace(&mut self.all[id].state, state.clone()) {
+            State::Waiting => self.backlog.remove(id),
+            State::Repeated(due) => _ = self.repeats.remove(&(due, id)),
+            State::Leased(_) => {}
+            State::Succeeded => self.succeeded -= 1,
+            State::Failed => self.failed -= 1,
+        }
+        match state {
+            State::Waiting => self.backlog.put_back(id),
+            State::Repeated(due) => _ = self.repeats.insert((due, id)),
+            State::Leased(_) => {}
+            State::Succeeded => self.succeeded += 1,
+            State::Failed => self.failed += 1,
+        }
+    }
+
+    /// Gives a worker the attempt that it says it holds. Fails if that has ended, or if another worker has it.
+    pub(super) fn claim(&mut self, lease: Lease, worker: &Uid) -> Option<Id> {
+        let id = self.of_lease(lease)?;
+        let task = &mut self.all[id];
+        let is_free = match &task.state {
+            State::Waiting | State::Repeated(_) => true,
+            State::Leased(holder) => holder == worker,
+            State::Succeeded | State::Failed => false,
+        };
+        if !is_free || lease.attempt < task.lease.attempt {
+            return None;
+        }
+        task.lease = lease;
+        self.set(id, State::Leased(worker.clone()));
+        Some(id)
+    }
+
+    /// The attempt did not end, and does not count.
+    pub(super) fn give_back(&mut self, id: Id, now: Duration) {
+        let task = &self.all[id];
+        let is_new = task.failed_on.is_empty() && !task.runs_alone;
+        self.set(id, if is_new { State::Waiting } else { State::Repeated(now) });
+    }
+
+    /// Repeating it changes nothing, and attempts may come in any order.
+    pub(super) fn fail(&mut self, id: Id, attempt: u32, node: Node, now: Duration) {
+        let task = &mut self.all[id];
+        task.failed_on.insert(node);
+        if attempt < task.lease.attempt || task.state == State::Succeeded {
+            return;
+        }
+        task.lease.attempt = attempt.saturating_add(1);
+        let wait = MAX_WAIT.min(FIRST_WAIT.saturating_mul(3_u32.saturating_pow(attempt)));
+        self.set(id, if attempt < self.retries { State::Repeated(now + wait) } else { State::Failed });
+    }
+
+    /// The repeats that may run now.
+    pub(super) fn due(&self, now: Duration) -> impl Iterator<Item = Id> {
+        self.repeats.range(..=(now, Id::MAX)).map(|(_, id)| *id)
+    }
+}

@@ -1,0 +1,67 @@
+//! What the driver of a queue shares with the connections of its workers. The locks are taken after the store's, and in the order
+//! of the fields.
+
+use crate::core::{Node, Queue, Uid};
+use crate::volume::InputId;
+use gaggle_sched::scheduler::AVOID_NODES;
+use gaggle_sched::state::{Key, Object};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+/// The node that has last read each input. All queues share it.
+pub(crate) type Readers = Arc<Mutex<HashMap<InputId, Node>>>;
+
+pub(crate) struct Run {
+    /// See [`Pool::round`](gaggle_workflow::pool::Pool::round).
+    pub round: (String, u32),
+    /// The queue's times count from this.
+    pub began: Instant,
+    /// The pod and the node of each worker, until its end is taken into account.
+    pub workers: Mutex<BTreeMap<Uid, (Key, Node)>>,
+    pub queue: Mutex<Queue>,
+    /// By the part and the offset of the task that reads them.
+    pub inputs: Mutex<HashMap<(u32, u32), InputId>>,
+    /// The queue has the parts that an earlier leader may have leased. Until then it would revoke those leases.
+    pub is_loaded: AtomicBool,
+    /// Wakes idle workers.
+    pub changed: Notify,
+    /// Wakes the driver.
+    pub has_ended: Notify,
+}
+
+impl Run {
+    pub(crate) fn new(round: (String, u32), queue: Queue) -> Self {
+        Self {
+            round,
+            began: Instant::now(),
+            workers: Mutex::default(),
+            queue: queue.into(),
+            inputs: Mutex::default(),
+            is_loaded: AtomicBool::default(),
+            changed: Notify::new(),
+            has_ended: Notify::new(),
+        }
+    }
+
+    /// Does nothing if the pod is known already.
+    pub(crate) fn add_worker(&self, key: &Key, pod: &Object) {
+        locked(&self.workers).entry(pod.uid().into()).or_insert_with_key(|uid| {
+            let node = Node::from(pod.node().unwrap_or_default());
+            locked(&self.queue).add_worker(uid, node.clone(), avoided_by(pod));
+            (key.clone(), node)
+        });
+    }
+}
+
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The nodes in the annotation of a pod or a Workflow.
+pub(crate) fn avoided_by(object: &Object) -> BTreeSet<Node> {
+    let names = object.annotation(AVOID_NODES).unwrap_or_default().split(',');
+    names.filter(|name| !name.is_empty()).map(Node::from).collect()
+}

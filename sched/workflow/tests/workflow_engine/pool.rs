@@ -1,0 +1,103 @@
+//! Pools, with the test in the place of the queue.
+
+use crate::cluster::{Cluster, PODS, key, workflow};
+use gaggle_sched::scheduler::AVOID_NODES;
+use gaggle_sched::state::Write;
+use gaggle_workflow::pool::{Demand, Pool};
+use gaggle_workflow::task::Report;
+use serde_json::{Value, json};
+
+fn started() -> Cluster {
+    let spec = "templates:
+- {name: main, annotations: {gaggle.dev/queue: '{}'}, steps: [[{name: worker, template: worker}]]}
+- {name: worker, metadata: {annotations: {gaggle.dev/avoid-nodes: ''}}, container: {image: i, args: [work]}}";
+    let mut cluster = Cluster::with([workflow(spec)]);
+    settle(&mut cluster);
+    cluster
+}
+
+fn settle(cluster: &mut Cluster) {
+    while cluster.round() {}
+}
+
+fn tell(cluster: &mut Cluster, demand: Demand, report: Option<Report>) {
+    let Some(Write::Put { key, value, .. }) = Pool::update(&cluster.store, &key("w"), demand, report) else {
+        panic!("the pool has ended");
+    };
+    cluster.put(key, value);
+    settle(cluster);
+}
+
+fn workers(count: usize) -> Demand {
+    Demand { workers: count, ..Demand::default() }
+}
+
+/// Gives the first `count` unfinished pods a node and this phase.
+fn set_phase(cluster: &mut Cluster, count: usize, phase: &str) {
+    for (key, mut pod) in cluster.open_pods().into_iter().take(count) {
+        pod["spec"]["nodeName"] = "a".into();
+        pod["status"]["phase"] = phase.into();
+        cluster.put(key, pod);
+    }
+    settle(cluster);
+}
+
+fn status(cluster: &Cluster) -> Value {
+    cluster.get("w")["status"].clone()
+}
+
+#[test]
+fn a_pool_follows_the_demand_and_keeps_few_pods_waiting() {
+    let mut cluster = started();
+    assert!(cluster.open_pods().is_empty());
+    tell(&mut cluster, workers(100), None);
+    assert_eq!(cluster.open_pods().len(), 8);
+    set_phase(&mut cluster, 3, "Running");
+    assert_eq!(cluster.open_pods().len(), 11);
+    tell(&mut cluster, workers(1), None);
+    assert_eq!(cluster.store.list(&PODS, None).count(), 3, "only those without a node are deleted");
+
+    tell(&mut cluster, Demand { avoided: vec!["a".into()], ..workers(3) }, None);
+    set_phase(&mut cluster, 1, "Failed");
+    let avoiding = |(_, pod): &&(_, Value)| pod["metadata"]["annotations"][AVOID_NODES] == "a";
+    assert_eq!(cluster.open_pods().iter().filter(avoiding).count(), 1, "a failed worker is replaced");
+    assert_eq!(Pool::of(&cluster.store, &key("w")).unwrap().pods.len(), 3);
+}
+
+#[test]
+fn a_pool_ends_as_its_queue_reports_and_can_be_retried() {
+    let mut cluster = started();
+    tell(&mut cluster, workers(3), None);
+    set_phase(&mut cluster, 2, "Running");
+    let failure = Report { error: Some("1 task failed".into()), ..Report::default() };
+    tell(&mut cluster, Demand { done: 4, total: 5, ..workers(0) }, Some(failure));
+    set_phase(&mut cluster, 1, "Succeeded");
+    assert_eq!(status(&cluster)["phase"], "Running", "one worker has yet to exit");
+    cluster.now += 6;
+    cluster.change_leader();
+    settle(&mut cluster);
+    let ended = status(&cluster);
+    assert_eq!(
+        json!([ended["phase"], ended["message"], ended["progress"]]),
+        json!(["Failed", "1 task failed", "4/5"])
+    );
+
+    cluster.update(|it| it["status"]["action"] = json!({"retry": {"restart": ""}})).unwrap();
+    settle(&mut cluster);
+    assert_eq!(Pool::of(&cluster.store, &key("w")).unwrap().round.1, 1);
+    tell(&mut cluster, workers(3), None);
+    assert_eq!(Pool::of(&cluster.store, &key("w")).unwrap().pods.len(), 3);
+    tell(&mut cluster, workers(0), Some(Report::default()));
+    assert_eq!(status(&cluster)["phase"], "Succeeded");
+}
+
+#[test]
+fn a_stop_ends_a_pool_without_its_queue() {
+    let mut cluster = started();
+    tell(&mut cluster, workers(2), None);
+    set_phase(&mut cluster, 1, "Running");
+    cluster.update(|it| it["spec"]["shutdown"] = "Terminate".into()).unwrap();
+    settle(&mut cluster);
+    assert_eq!(status(&cluster)["message"], "Stopped with strategy 'Terminate'");
+    assert!(Pool::of(&cluster.store, &key("w")).is_none());
+}
