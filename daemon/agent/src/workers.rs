@@ -106,7 +106,7 @@ fn connections(listener: UnixListener) -> futures::stream::BoxStream<'static, Un
 
 /// Which of these containers has the process, and its layers if they can be read.
 fn identify(pid: Option<u32>, mut ids: Vec<String>) -> (Option<String>, Option<Overlay>) {
-    let overlay = pid.and_then(|pid| Overlay::of_process(pid).ok());
+    let overlay = pid.and_then(|pid| Overlay::of_process(pid).ok().filter(|_| has_our_users(pid)));
     // Read last, so that it also rules out a process that has taken over the pid.
     let groups = pid.and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/cgroup")).ok());
     let groups = groups.unwrap_or_default();
@@ -118,6 +118,12 @@ fn identify(pid: Option<u32>, mut ids: Vec<String>) -> (Option<String>, Option<O
         None if ids.len() == 1 => (ids.pop(), None),
         None => (None, None),
     }
+}
+
+/// In a user namespace of its own, a process can mount an overlay whose options name any directory of the node.
+fn has_our_users(pid: u32) -> bool {
+    let namespace = |process: &str| std::fs::read_link(format!("/proc/{process}/ns/user")).ok();
+    namespace(&pid.to_string()).is_some_and(|theirs| Some(theirs) == namespace("self"))
 }
 
 /// The answer according to the layers. `None` if they cannot be read.
