@@ -7,18 +7,24 @@ use std::io::{self, Write};
 
 pub struct Log<'a> {
     title: &'a str,
+    is_named: bool,
     kept: Vec<u8>,
 }
 
 impl<'a> Log<'a> {
     pub fn new(title: &'a str) -> Self {
-        Self { title, kept: Vec::new() }
+        Self { title, is_named: false, kept: Vec::new() }
+    }
+
+    /// Begins the task's part of the pod's log. A short and silent task has none, since a line would add much to its cost.
+    pub fn name(&mut self) {
+        if !std::mem::replace(&mut self.is_named, true) {
+            show(format!("== {}\n", self.title).as_bytes());
+        }
     }
 
     pub fn write(&mut self, bytes: &[u8]) {
-        if self.kept.is_empty() {
-            show(format!("== {}\n", self.title).as_bytes());
-        }
+        self.name();
         show(bytes);
         if self.kept.len() + bytes.len() > 2 * MAX_LOG_BYTES {
             self.kept.drain(..self.kept.len() - self.end().len());
@@ -33,7 +39,7 @@ impl<'a> Log<'a> {
 
     /// Ends the task's part of the pod's log.
     pub fn close(&self, failure: Option<Cause>) {
-        if failure.is_some() || !self.kept.is_empty() {
+        if failure.is_some() || self.is_named {
             let code = failure.unwrap_or(Cause::Exit(0));
             show(format!("{}== {}: {code}\n", self.line_break(), self.title).as_bytes());
         }

@@ -74,6 +74,7 @@ impl Watch<'_, '_> {
             if age >= next_sample {
                 self.observed.peak_bytes = self.observed.peak_bytes.max(memory.used_bytes());
                 next_sample = age + SAMPLE_INTERVAL;
+                self.log.name();
             }
             self.wait(next_sample.min(timeout).min(grace_end) - age);
             let now = Instant::now();

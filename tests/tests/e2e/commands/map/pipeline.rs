@@ -13,7 +13,8 @@ ran_once() { [ $(pods) = 2 ]; }
 const WORKERS: &str = r#"
 options='--batch 1'
 is_waiting() { lists 'workflows -o jsonpath={.items[0].status.progress}' '^1/2$'; }
-ran_once() { [ $(gaggle get workflows -o name | wc -l) = 1 ] && [ $(gaggle workflow logs @latest | grep -c '== [ab]$') = 2 ]; }
+attempts() { gaggle volume get gaggle-map:batches all > /dev/null; cat $(find all -name '*.journal') | grep -c '^>'; }
+ran_once() { [ $(gaggle get workflows -o name | wc -l) = 1 ] && [ $(attempts) = 2 ]; }
 "#;
 
 /// On the slow link, the large file would take minutes.

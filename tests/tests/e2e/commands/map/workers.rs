@@ -127,9 +127,10 @@ timeout 15 gaggle map --kubeconfig ben --image busybox -o short --cpu $cpus --pa
 soon test -s long/a-$(($(ls long | wc -l) + 3)); never_says failure; interrupt
 "#;
 
+/// The changes grow with the number of workers and with time.
 const FEW_WRITES: &str = r#"
 revision() { kubectl get --raw /api/v1/namespaces/default/configmaps | python3 -c 'import json, sys; print(json.load(sys.stdin)["metadata"]["resourceVersion"])'; }
-before=$(revision); ok map -o out --batch auto --param n=1..2000 -- echo {n}; changes=$(($(revision) - before))
+before=$(revision); ok map -o out --batch auto --parallel 2 --param n=1..2000 -- echo {n}; changes=$(($(revision) - before))
 says '2000 done'; sort -n out/* | cmp - <(seq 2000); [ $changes -gt 0 ]; [ $changes -lt 1000 ]
 soon lists "workflow $(workflow)" Succeeded; [ $(progress) = 2000/2000 ]
 "#;
@@ -222,7 +223,7 @@ sleep 15; [ ! -e code ]
 /// The first task lasts until after the election, and the others go on throughout.
 const BEFORE_ELECTION: &str = r#"
 setsid -f sh -c '"$@"; echo $? > code' sh gaggle map --image busybox -o out --cpu 100m --batch auto --parallel 4 --param n=1..400 \
-    -- sh -c "[ {n} != 1 ] || $(gated elected); sleep 0.1; echo {n}" > log 2>&1
+    -- sh -c "echo begun >&2; [ {n} != 1 ] || $(gated elected); sleep 0.1; echo {n}" > log 2>&1
 soon test -s out/n-40; ls out > committed; [ $(wc -l < committed) -lt 300 ]
 "#;
 
