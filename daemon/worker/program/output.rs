@@ -74,7 +74,8 @@ fn packable(task: &Task, files: &[(PathBuf, Metadata)]) -> Option<(PathBuf, Stri
     let suffix = str::from_utf8(path.as_os_str().as_bytes().strip_prefix(&task.output[..])?).ok()?.to_owned();
     let is_alone = before.iter().all(|(directory, _)| last.starts_with(directory));
     let is_plain = suffix.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));
-    let is_data = metadata.is_file() && metadata.mode() & 0o511 == 0o400;
+    // The journal has no mode, so its results arrive as 0644.
+    let is_data = metadata.is_file() && metadata.mode() & 0o555 == 0o444;
     (is_alone && is_plain && is_data && metadata.len() <= SMALL_BYTES).then_some((path, suffix))
 }
 

@@ -23,6 +23,15 @@ fn an_image_needs_no_shell() {
 }
 
 #[test]
+fn a_private_or_executable_result_keeps_its_mode() {
+    let run = Run::new();
+    let lines =
+        ["644", "600", "640", "755"].map(|mode| format!("echo a; chmod {mode} /gaggle/task/output/f"));
+    run.lines(&lines.each_ref().map(String::as_str));
+    assert_eq!(run.outcomes(), ["a\n", "stored", "stored", "stored"]);
+}
+
+#[test]
 fn a_task_sees_only_its_own_inputs() {
     let run = Run::new();
     let mut tasks = shell_tasks(&[
