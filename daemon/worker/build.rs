@@ -12,7 +12,8 @@ mod program;
 
 const SOURCE: &str = "program/main.rs";
 /// What the program includes from `src`.
-const SHARED: [&str; 7] = ["facts", "list", "overlay/mounts", "paths", "protocol", "settings", "wire"];
+const SHARED: [&str; 8] =
+    ["facts", "journal", "list", "overlay/mounts", "paths", "protocol", "settings", "wire"];
 const FLAGS: &str =
     "--edition=2024 -Dwarnings -Copt-level=2 -Cpanic=abort -Cstrip=symbols -Ctarget-feature=+crt-static";
 

@@ -2,10 +2,10 @@
 
 use crate::core::{self, Exit, Node, Surroundings, Uid};
 use crate::run::{Readers, Run, avoided_by, locked};
-use crate::volume::{Directory, Error, NODES};
+use crate::volume::{Directory, Error, NODES, node_and_round};
 use gaggle_sched::controller::DISRUPTION_TARGET;
 use gaggle_sched::scheduler::outranked_since;
-use gaggle_sched::state::{Key, Propose, Store};
+use gaggle_sched::state::{Key, Propose, Resource, Store};
 use gaggle_worker::journal::{End, Record};
 use gaggle_workflow::pool::{Demand, Pool, failure_of};
 use gaggle_workflow::task::Report;
@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
+const QUOTAS: Resource = Resource::fixed("resourcequotas");
 const TICK: Duration = Duration::from_millis(100);
 /// Nodes and the pods of others are looked at this often.
 const SURVEY_EVERY: Duration = Duration::from_secs(1);
@@ -50,7 +51,7 @@ impl Driver {
             self.run.changed.notify_waiters();
             // What is not known yet would look like nothing done, and no work left.
             if !is_open {
-                demand = Demand { message: demand.message, ..pool.demand.clone() };
+                demand = Demand { message: demand.message, total: demand.total, ..pool.demand.clone() };
             }
             let write = view.read(|store| {
                 let pool = self.pool(store).filter(|pool| !pool.has_report)?;
@@ -84,9 +85,9 @@ impl Driver {
         let mut queue = locked(&self.run.queue);
         let surroundings =
             Surroundings { is_suspended: pool.is_suspended || pool.has_report, ..surroundings };
-        let demand = queue.review(surroundings, self.run.began.elapsed());
+        let demand = queue.review(surroundings, self.run.now());
         let message = error.map(ToString::to_string).or(demand.message);
-        let demand = Demand { total: self.directory.list.tasks, message, ..demand };
+        let demand = Demand { message, ..demand };
         let damage = error.filter(|error| matches!(error, Error::Damaged(_)));
         (
             demand,
@@ -103,7 +104,8 @@ impl Driver {
         self.run.is_loaded.store(true, Ordering::SeqCst);
         let is_silent = self.directory.view.read(|store| self.add_workers(store, pool));
         if !*is_open && (!is_silent || self.run.began.elapsed() > HEARD_WITHIN) {
-            for (node, round) in self.directory.journals() {
+            pool.demand.running.iter().for_each(|running| locked(&self.run.queue).expect(running));
+            for (node, round) in self.directory.writers().iter().filter_map(|name| node_and_round(name)) {
                 self.read_journal(&node, round).await?;
             }
             locked(&self.run.queue).open();
@@ -116,16 +118,20 @@ impl Driver {
             if locked(&self.run.queue).may_have_unreported(&uid) {
                 self.read_journal(&node, self.run.round.1).await?;
             }
-            locked(&self.run.queue).remove_worker(&uid, exit, self.run.began.elapsed());
+            locked(&self.run.queue).remove_worker(&uid, exit, self.run.now());
             locked(&self.run.workers).remove(&uid);
         }
         Ok(())
     }
 
     async fn read_parts(&self) -> Result<(), Error> {
-        loop {
-            let Some(index) = locked(&self.run.queue).next_part() else { return Ok(()) };
-            let Some(tasks) = self.directory.part(index).await? else { return Ok(()) };
+        if locked(&self.run.queue).has_all_parts() {
+            return Ok(());
+        }
+        let mut new = self.directory.parts();
+        new.retain(|index| locked(&self.run.queue).lacks_part(*index));
+        for index in new {
+            let Some(tasks) = self.directory.part(index).await? else { continue };
             let mut queue = locked(&self.run.queue);
             if queue.len() + tasks.len() > MAX_TASKS {
                 return Err(Error::Damaged(gaggle_worker::paths::part(index)));
@@ -140,8 +146,9 @@ impl Driver {
                 inputs.extend(input.map(|input| ((index, task.offset), input)));
                 task
             });
-            queue.add_part(tasks.collect());
+            queue.add_part(index, tasks.collect());
         }
+        Ok(())
     }
 
     /// Failures count only in the round in which they happened, so a user's retry runs those tasks again.
@@ -149,10 +156,10 @@ impl Driver {
         let run = &self.run;
         let take = |record: Record| {
             if round == run.round.1 || !matches!(record.end, End::Failed(_)) {
-                locked(&run.queue).add_record(&record, node, run.began.elapsed());
+                locked(&run.queue).add_record(&record, node, run.now());
             }
         };
-        self.directory.read_journal(node, round, take).await
+        self.directory.read_journal(&gaggle_worker::paths::files_of(node, round), take).await
     }
 
     /// Returns whether one of them has yet to be heard.
@@ -169,16 +176,20 @@ impl Driver {
     }
 
     fn survey(&self, store: &Store, pool: &Pool) -> Surroundings {
-        let is_ready = |node: &NodeObject| {
-            let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-            conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+        let nodes_with = |wanted: &str| {
+            let is_wanted = |node: Arc<NodeObject>| {
+                let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+                conditions.any(|condition| condition.type_ == "Ready" && condition.status == wanted)
+            };
+            let nodes = store.list(&NODES, None).filter(|(_, node)| node.typed().is_some_and(is_wanted));
+            nodes.map(|(key, _)| key.name.into()).collect()
         };
-        let ready =
-            store.list(&NODES, None).filter(|(_, node)| node.typed().is_some_and(|node| is_ready(&node)));
         let running = pool.pods.iter().find(|key| store.get(key).is_some_and(|pod| pod.node().is_some()));
         let rival = running.and_then(|pod| outranked_since(store, pod));
         Surroundings {
-            ready: ready.map(|(key, _)| key.name.into()).collect(),
+            ready: nodes_with("True"),
+            silent: nodes_with("Unknown"),
+            has_quota: store.list(&QUOTAS, Some(&self.key.namespace)).next().is_some(),
             avoided: store.get(&self.key).map(|workflow| avoided_by(workflow)).unwrap_or_default(),
             is_suspended: false,
             rival_age: rival.map(|since| gaggle_base::now().0.duration_since(since.0).unsigned_abs()),

@@ -8,6 +8,7 @@ use gaggle_sched::state::{Key, Object};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -17,8 +18,9 @@ pub(crate) type Readers = Arc<Mutex<HashMap<InputId, Node>>>;
 pub(crate) struct Run {
     /// See [`Pool::round`](gaggle_workflow::pool::Pool::round).
     pub round: (String, u32),
-    /// The queue's times count from this.
     pub began: Instant,
+    /// The same moment, since 1970.
+    epoch: Duration,
     /// The pod and the node of each worker, until its end is taken into account.
     pub workers: Mutex<BTreeMap<Uid, (Key, Node)>>,
     pub queue: Mutex<Queue>,
@@ -37,6 +39,7 @@ impl Run {
         Self {
             round,
             began: Instant::now(),
+            epoch: gaggle_base::now().0.as_duration().unsigned_abs(),
             workers: Mutex::default(),
             queue: queue.into(),
             inputs: Mutex::default(),
@@ -46,11 +49,16 @@ impl Run {
         }
     }
 
+    /// The queue's clock, which never goes back.
+    pub(crate) fn now(&self) -> Duration {
+        self.epoch + self.began.elapsed()
+    }
+
     /// Does nothing if the pod is known already.
     pub(crate) fn add_worker(&self, key: &Key, pod: &Object) {
         locked(&self.workers).entry(pod.uid().into()).or_insert_with_key(|uid| {
             let node = Node::from(pod.node().unwrap_or_default());
-            locked(&self.queue).add_worker(uid, node.clone(), avoided_by(pod));
+            locked(&self.queue).add_worker(uid, &key.name, node.clone(), avoided_by(pod));
             (key.clone(), node)
         });
     }

@@ -113,7 +113,7 @@ impl Service {
         let run = Arc::new(Run::new(pool.round, Queue::new(&list)));
         runs.insert(key.clone(), run.clone());
         let namespace = key.namespace.clone();
-        let directory = Directory { view, read: self.read.clone(), namespace, list, offsets: HashMap::new() };
+        let directory = Directory::new(view, self.read.clone(), namespace, &list);
         let driver = Driver { key, run, directory, propose, readers: self.readers.clone() };
         AbortOnDropHandle::new(tokio::spawn(driver.drive()))
     }
@@ -155,7 +155,7 @@ impl Service {
 
     async fn answer(&self, run: &Run, uid: &Uid, ask: &Ask) -> Reply {
         let deadline = Instant::now() + MAX_WAIT;
-        let revoked = locked(&run.queue).hear(uid, ask, run.began.elapsed());
+        let revoked = locked(&run.queue).hear(uid, ask, run.now());
         self.note_reads(run, uid, ask);
         if locked(&run.queue).report().is_some() {
             run.has_ended.notify_one();
@@ -165,8 +165,7 @@ impl Service {
             let changed = run.changed.notified();
             {
                 let mut queue = locked(&run.queue);
-                reply.leases =
-                    if ask.wants_tasks { queue.lease(uid, run.began.elapsed()) } else { Vec::new() };
+                reply.leases = if ask.wants_tasks { queue.lease(uid, run.now()) } else { Vec::new() };
                 reply.is_dismissed = queue.is_dismissed(uid);
             }
             let is_idle =

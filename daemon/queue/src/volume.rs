@@ -10,7 +10,7 @@ use gaggle_worker::journal::{self, Record};
 use gaggle_worker::list::{self, Place};
 use gaggle_worker::paths;
 use gaggle_workflow::pool::TaskList;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
 use std::ops::Range;
@@ -20,7 +20,7 @@ pub(crate) const NODES: Resource = Resource::fixed("nodes");
 const CLAIMS: Resource = Resource::fixed("persistentvolumeclaims");
 /// Far above what a client writes. Any user can make a Workflow, and the leader reads its files.
 const MAX_PART_BYTES: u64 = 16 << 20;
-const MAX_RECORD_BYTES: usize = 1 << 20;
+const MAX_RECORD_BYTES: usize = 8 << 20;
 const MAX_KEY_BYTES: usize = 64;
 /// A smaller input arrives about as fast as a task starts.
 const MIN_LOCATED_BYTES: u64 = 256 << 10;
@@ -30,10 +30,13 @@ const SERVED_BYTES: u64 = 4 << 20;
 /// Streams a range of the file that has these extents.
 pub type ReadRange = Arc<dyn Fn(Vec<Extent>, Range<u64>) -> ByteStream + Send + Sync>;
 
+/// Why a file of a submission cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
+pub enum Error {
+    /// No node that is on has a piece of this file.
     #[error("cannot read {0}: {1}; switch on the nodes that store it")]
     Unreadable(String, io::Error),
+    /// This file is malformed, or too large.
     #[error("{0} is damaged; repeat the command")]
     Damaged(String),
 }
@@ -43,14 +46,42 @@ pub(crate) type InputId = u64;
 
 pub(crate) struct Directory {
     pub view: View,
-    pub read: ReadRange,
-    pub namespace: String,
-    pub list: TaskList,
+    read: ReadRange,
+    namespace: String,
+    claim: String,
+    path: String,
     /// How many bytes of each journal have been read, by name.
-    pub offsets: HashMap<String, u64>,
+    offsets: HashMap<String, u64>,
+}
+
+/// Of the name of a journal, without its suffix.
+pub(crate) fn node_and_round(writer: &str) -> Option<(Node, u32)> {
+    let (node, round) = writer.rsplit_once('.')?;
+    Some((node.into(), round.parse().ok()?))
 }
 
 impl Directory {
+    pub(crate) fn new(view: View, read: ReadRange, namespace: String, list: &TaskList) -> Self {
+        let (claim, path) = (list.claim.clone(), list.directory.clone());
+        Self { view, read, namespace, claim, path, offsets: HashMap::new() }
+    }
+
+    /// Another directory of the same volume, with nothing read yet.
+    pub(crate) fn at(&self, path: String) -> Self {
+        let list = TaskList { claim: self.claim.clone(), directory: path, ..TaskList::default() };
+        Self::new(self.view.clone(), self.read.clone(), self.namespace.clone(), &list)
+    }
+
+    /// This one, with nothing read yet.
+    pub(crate) fn again(&self) -> Self {
+        self.at(self.path.clone())
+    }
+
+    /// That of another submission of the same command.
+    pub(crate) fn beside(&self, workflow: &str) -> Self {
+        self.at(format!("{}/{workflow}", self.path.rsplit_once('/').unwrap_or_default().0))
+    }
+
     fn find(&self, store: &Store, claim: &str, path: &[u8]) -> Option<Inode> {
         let records = Records(store.objects());
         let volume = records.volume_of_claim(&Key::new(CLAIMS, &self.namespace, claim))?;
@@ -60,20 +91,23 @@ impl Directory {
     }
 
     fn file(&self, name: &str) -> Option<Inode> {
-        self.view.read(|store| {
-            self.find(store, &self.list.claim, format!("{}/{name}", self.list.directory).as_bytes())
-        })
+        self.view.read(|store| self.find(store, &self.claim, format!("{}/{name}", self.path).as_bytes()))
+    }
+
+    /// `None` if the file is not there.
+    pub(crate) async fn content(&self, name: &str, max_bytes: u64) -> Result<Option<Vec<u8>>, Error> {
+        let Some(file) = self.file(name) else { return Ok(None) };
+        if file.size() > max_bytes {
+            return Err(Error::Damaged(name.into()));
+        }
+        let bytes = (self.read)(file.extents, 0..u64::MAX).try_concat().await;
+        bytes.map(Some).map_err(|error| Error::Unreadable(name.into(), error))
     }
 
     /// The tasks of a part, each with its input if a node could cache that. `None` if the part is not there yet.
     pub(crate) async fn part(&self, index: u32) -> Result<Option<Vec<(Listed, Option<InputId>)>>, Error> {
         let name = paths::part(index);
-        let Some(file) = self.file(&name) else { return Ok(None) };
-        if file.size() > MAX_PART_BYTES {
-            return Err(Error::Damaged(name));
-        }
-        let bytes = (self.read)(file.extents, 0..u64::MAX).try_concat().await;
-        let bytes = bytes.map_err(|error| Error::Unreadable(name.clone(), error))?;
+        let Some(bytes) = self.content(&name, MAX_PART_BYTES).await? else { return Ok(None) };
         let tasks =
             list::tasks(&bytes).filter(|tasks| tasks.iter().all(|(_, task)| task.key.len() <= MAX_KEY_BYTES));
         let tasks = tasks.ok_or(Error::Damaged(name))?;
@@ -104,31 +138,65 @@ impl Directory {
         Some((Home { holders, reader: None, bytes: file.size() }, id))
     }
 
-    /// The node and the round of each journal.
-    pub(crate) fn journals(&self) -> Vec<(Node, u32)> {
+    /// The names in this directory.
+    pub(crate) fn names(&self) -> Vec<String> {
         let names = self.view.read(|store| {
             let records = Records(store.objects());
-            let volume = records.volume_of_claim(&Key::new(CLAIMS, &self.namespace, &self.list.claim))?;
-            let directory = self.find(store, &self.list.claim, self.list.directory.as_bytes())?;
+            let volume = records.volume_of_claim(&Key::new(CLAIMS, &self.namespace, &self.claim))?;
+            let directory = self.find(store, &self.claim, self.path.as_bytes())?;
             let entries = records.tree(&volume.handle).entries(directory.ino, b"");
-            let journals = entries.filter_map(|(name, ..)| {
-                let (node, round) =
-                    str::from_utf8(&name).ok()?.strip_suffix(paths::JOURNAL)?.rsplit_once('.')?;
-                Some((node.into(), round.parse().ok()?))
-            });
-            Some(journals.collect())
+            Some(entries.filter_map(|(name, ..)| Some(str::from_utf8(&name).ok()?.into())).collect())
         });
         names.unwrap_or_default()
     }
 
-    /// Passes on the records that a node's journal has gained.
+    /// The indexes of the parts that are there.
+    pub(crate) fn parts(&self) -> BTreeSet<u32> {
+        let names = self.at(format!("{}/{}", self.path, paths::LIST)).names();
+        names.iter().filter_map(|name| name.parse().ok()).collect()
+    }
+
+    /// The name of each journal, without its suffix.
+    pub(crate) fn writers(&self) -> Vec<String> {
+        self.names().iter().filter_map(|name| Some(name.strip_suffix(paths::JOURNAL)?.into())).collect()
+    }
+
+    /// Passes on the records that a journal has gained.
     pub(crate) async fn read_journal(
         &mut self,
-        node: &Node,
-        round: u32,
+        writer: &str,
         mut take: impl FnMut(Record),
     ) -> Result<(), Error> {
-        let name = paths::files_of(node, round) + paths::JOURNAL;
+        self.scan(format!("{writer}{}", paths::JOURNAL), |bytes| {
+            let mut whole = 0;
+            for (lines, record) in journal::entries(bytes) {
+                whole += lines.len();
+                record.into_iter().for_each(&mut take);
+            }
+            whole
+        })
+        .await
+    }
+
+    /// The log of an attempt, among those that the file has gained. An empty one may be missing.
+    pub(crate) async fn read_log(&mut self, writer: &str, key: &str, attempt: u32) -> Result<Vec<u8>, Error> {
+        let head = format!(">{key} {attempt}\n");
+        let mut log = Vec::new();
+        self.scan(format!("{writer}{}", paths::LOGS), |bytes| {
+            let entries = bytes.split_inclusive(|byte| *byte == b'<').filter(|entry| entry.ends_with(b"<"));
+            let own = entries.clone().filter_map(|entry| {
+                let entry = &entry[entry.iter().rposition(|byte| *byte == b'>')?..];
+                entry.starts_with(head.as_bytes()).then(|| journal::logs(entry).next())?
+            });
+            own.for_each(|(.., text)| log = text);
+            entries.map(<[u8]>::len).sum()
+        })
+        .await?;
+        Ok(log)
+    }
+
+    /// Shows `take` what a file has gained. It returns how many of those bytes it has used.
+    async fn scan(&mut self, name: String, mut take: impl FnMut(&[u8]) -> usize) -> Result<(), Error> {
         let Some(file) = self.file(&name) else { return Ok(()) };
         let offset = self.offsets.entry(name.clone()).or_default();
         let mut chunks = (self.read)(file.extents, *offset..u64::MAX);
@@ -137,13 +205,9 @@ impl Directory {
             chunks.try_next().await.map_err(|error| Error::Unreadable(name.clone(), error))?
         {
             rest.extend(chunk);
-            let mut whole = 0;
-            for (lines, record) in journal::entries(&rest) {
-                whole += lines.len();
-                record.into_iter().for_each(&mut take);
-            }
-            rest.drain(..whole);
-            *offset += whole as u64;
+            let used = take(&rest);
+            rest.drain(..used);
+            *offset += used as u64;
             if rest.len() > MAX_RECORD_BYTES {
                 return Err(Error::Damaged(name));
             }

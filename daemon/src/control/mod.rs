@@ -12,6 +12,7 @@ pub(crate) mod path_check;
 pub(crate) mod pause;
 mod peers;
 mod status;
+pub(crate) mod tasks;
 pub(crate) mod totals;
 
 pub(crate) use leaving::refuse_writes;

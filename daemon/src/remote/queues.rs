@@ -6,7 +6,7 @@ use gaggle_base::wire::write_frame;
 use gaggle_common::tasks::spawn_forever;
 use gaggle_gossip::PeerId;
 use gaggle_gossip::transport::{Stream, Transport};
-use gaggle_queue::{ReadRange, Service};
+use gaggle_queue::{ReadRange, Reader, Service};
 use gaggle_sched::state::{Key, View};
 use gaggle_storage::Storage;
 use std::io;
@@ -20,6 +20,7 @@ const MAX_WORKERS: usize = 8192;
 #[derive(Clone)]
 pub(crate) struct ClusterQueues {
     service: Arc<Service>,
+    pub reader: Reader,
     transport: Transport,
     consensus: Consensus,
 }
@@ -33,9 +34,14 @@ impl ClusterQueues {
         storage: Arc<Storage>,
     ) -> anyhow::Result<Self> {
         let read: ReadRange = Arc::new(move |extents, range| storage.read_range(extents, range));
+        let reader = Reader::new(view.clone(), read.clone());
         let service = Arc::new(Service::new(view.clone(), consensus.propose.clone(), read));
-        let queues =
-            Self { service: service.clone(), transport: transport.clone(), consensus: consensus.clone() };
+        let queues = Self {
+            service: service.clone(),
+            reader,
+            transport: transport.clone(),
+            consensus: consensus.clone(),
+        };
         let answer = move |peer: PeerId, mut stream: Stream| {
             let service = service.clone();
             async move {

@@ -22,6 +22,11 @@ impl Inputs {
         fs::create_dir_all(Path::new(INPUTS).join(SPARE))
     }
 
+    /// An input may be evicted once its task has failed.
+    pub fn are_gone(task: &Task) -> bool {
+        task.stored.iter().any(|hash| Path::new(STORED).join(hash).try_exists().is_ok_and(|exists| !exists))
+    }
+
     pub fn provide(task: &Task) -> io::Result<Self> {
         let top = Path::new(INPUTS);
         let mut inputs = Self { borrowed: None };

@@ -3,8 +3,9 @@
 //! A lease waits, runs, is finished, is being committed, and has ended. It is forgotten once the leader knows that.
 
 use crate::container::Condition;
+use crate::journal::Cause;
 use crate::list::Task;
-use crate::protocol::{Ask, Ended, Lease, Reply};
+use crate::protocol::{Ask, Begun, Ended, Lease, Reply};
 use crate::record::Entry;
 use crate::socket::PATIENCE;
 use crate::sys;
@@ -48,6 +49,8 @@ struct State {
     has_given_back: bool,
     /// The last request for tasks has brought none.
     is_starved: bool,
+    /// A failure that the leader counts is not committed yet.
+    is_paused: bool,
     /// Set once no further task is to start.
     exit_code: Option<i32>,
     round: u32,
@@ -81,7 +84,8 @@ impl State {
     }
 
     fn wants_tasks(&self) -> bool {
-        self.running.is_none() && self.waiting.is_empty() && self.exit_code.is_none() && !self.is_congested()
+        let is_held_up = self.is_paused || self.is_congested();
+        self.running.is_none() && self.waiting.is_empty() && self.exit_code.is_none() && !is_held_up
     }
 
     fn holding(&self) -> Vec<Lease> {
@@ -117,6 +121,7 @@ impl State {
         self.committing.retain(|ended| !revoked.contains(&ended.lease));
         let dropped = self.finished.extract_if(.., |finished| revoked.contains(&finished.lease));
         self.backlog_bytes -= dropped.map(|finished| finished.entry.bytes()).sum::<usize>();
+        self.is_paused &= !(self.finished.is_empty() && self.committing.is_empty());
         if self.running.as_ref().is_some_and(|running| revoked.contains(&running.lease)) {
             self.cancel();
         }
@@ -150,6 +155,7 @@ impl Ledger {
             recent_micros: 0,
             has_given_back: false,
             is_starved: false,
+            is_paused: false,
             exit_code: None,
             round: 0,
             trusted_until: SystemTime::UNIX_EPOCH,
@@ -192,10 +198,14 @@ impl Ledger {
     }
 
     /// Ends the running task.
-    pub fn finish(&self, entry: Option<Entry>, condition: Condition) {
+    pub fn finish(&self, entry: Option<Entry>, condition: Condition, counts_failures: bool) {
         let mut state = self.lock();
         let Some(Running { lease, since, is_cancelled }) = state.running.take() else { return };
         if let Some(entry) = entry.filter(|_| !is_cancelled) {
+            if counts_failures && entry.failure.is_some() {
+                state.is_paused = true;
+                state.give_back();
+            }
             state.recent += 1;
             state.recent_micros += since.elapsed().as_micros() as u64;
             state.backlog_bytes += entry.bytes();
@@ -237,7 +247,10 @@ impl Ledger {
                     wants_tasks: state.wants_tasks(),
                     finished: state.recent,
                     finished_micros: state.recent_micros,
-                    running_micros: age.map(|age| age.as_micros() as u64),
+                    running: state.running.as_ref().map(|running| Begun {
+                        lease: running.lease,
+                        micros: running.since.elapsed().as_micros() as u64,
+                    }),
                 };
             }
             let timeout = if state.waiting.is_empty() { left } else { left.min(patience) };
@@ -271,7 +284,8 @@ impl Ledger {
     pub fn next_commit(&self) -> (Vec<Entry>, u32) {
         let mut state = self.lock();
         loop {
-            let is_urgent = state.is_starved || state.exit_code.is_some() || state.is_congested();
+            let is_urgent =
+                state.is_starved || state.is_paused || state.exit_code.is_some() || state.is_congested();
             let delay = if is_urgent { Duration::ZERO } else { COMMIT_AGE };
             let oldest = state.finished.first().filter(|_| state.is_trusted());
             let left = oldest.map_or(Duration::MAX, |oldest| delay.saturating_sub(oldest.at.elapsed()));
@@ -280,8 +294,10 @@ impl Ledger {
             }
             state = self.wait(state, left);
         }
-        let split =
-            |Finished { lease, entry, .. }| (Ended { lease, has_succeeded: entry.has_succeeded }, entry);
+        let split = |Finished { lease, entry, .. }| {
+            let lacked_memory = entry.failure == Some(Cause::Memory);
+            (Ended { lease, has_succeeded: entry.failure.is_none(), lacked_memory }, entry)
+        };
         let (committing, entries) = mem::take(&mut state.finished).into_iter().map(split).unzip();
         state.committing = committing;
         (entries, state.round)
@@ -292,6 +308,7 @@ impl Ledger {
         let mut state = self.lock();
         let committed = mem::take(&mut state.committing);
         state.ended.extend(committed);
+        state.is_paused &= !state.finished.is_empty();
         state.backlog_bytes -= entries.iter().map(Entry::bytes).sum::<usize>();
         self.changed.notify_all();
     }

@@ -1,31 +1,23 @@
-//! A task's log: its end is kept, and all of it is copied to the pod's log as it arrives.
+//! A task's log: its end is kept, and all of it is copied to the pod's log as it arrives, each line after the task's title.
 
-use crate::record::Cause;
 use crate::settings::MAX_LOG_BYTES;
 use std::fmt::Display;
 use std::io::{self, Write};
 
 pub struct Log<'a> {
     title: &'a str,
-    is_named: bool,
+    /// The pod's log ends inside a line.
+    is_line_open: bool,
     kept: Vec<u8>,
 }
 
 impl<'a> Log<'a> {
     pub fn new(title: &'a str) -> Self {
-        Self { title, is_named: false, kept: Vec::new() }
-    }
-
-    /// Begins the task's part of the pod's log. A short and silent task has none, since a line would add much to its cost.
-    pub fn name(&mut self) {
-        if !std::mem::replace(&mut self.is_named, true) {
-            show(format!("== {}\n", self.title).as_bytes());
-        }
+        Self { title, is_line_open: false, kept: Vec::new() }
     }
 
     pub fn write(&mut self, bytes: &[u8]) {
-        self.name();
-        show(bytes);
+        self.show(bytes);
         if self.kept.len() + bytes.len() > 2 * MAX_LOG_BYTES {
             self.kept.drain(..self.kept.len() - self.end().len());
         }
@@ -37,12 +29,10 @@ impl<'a> Log<'a> {
         self.write(format!("{}{line}\n", self.line_break()).as_bytes());
     }
 
-    /// Ends the task's part of the pod's log.
-    pub fn close(&self, failure: Option<Cause>) {
-        if failure.is_some() || self.is_named {
-            let code = failure.unwrap_or(Cause::Exit(0));
-            show(format!("{}== {}: {code}\n", self.line_break(), self.title).as_bytes());
-        }
+    /// Ends the task's part of the pod's log. A silent task that succeeds has none, since a line would add much to its cost.
+    pub fn close(&mut self, failure: Option<String>) {
+        let verdict = failure.map(|why| format!("FAILED: {why}\n")).unwrap_or_default();
+        self.show(format!("{}{verdict}", self.line_break()).as_bytes());
     }
 
     pub fn end(&self) -> &[u8] {
@@ -50,12 +40,20 @@ impl<'a> Log<'a> {
     }
 
     fn line_break(&self) -> &'static str {
-        if self.kept.last().is_some_and(|byte| *byte != b'\n') { "\n" } else { "" }
+        if self.is_line_open { "\n" } else { "" }
     }
-}
 
-/// A task does not fail because the pod's log does.
-fn show(bytes: &[u8]) {
-    let mut stdout = io::stdout().lock();
-    _ = stdout.write_all(bytes).and_then(|()| stdout.flush());
+    /// A task does not fail because the pod's log does.
+    fn show(&mut self, bytes: &[u8]) {
+        let mut shown = Vec::new();
+        for line in bytes.split_inclusive(|byte| *byte == b'\n') {
+            if !self.is_line_open {
+                shown.extend(self.title.bytes().chain(*b": "));
+            }
+            shown.extend(line);
+            self.is_line_open = !line.ends_with(b"\n");
+        }
+        let mut stdout = io::stdout().lock();
+        _ = stdout.write_all(&shown).and_then(|()| stdout.flush());
+    }
 }

@@ -13,6 +13,9 @@
 #[path = "../src/facts.rs"]
 mod facts;
 #[allow(dead_code)]
+#[path = "../src/journal.rs"]
+mod journal;
+#[allow(dead_code)]
 #[path = "../src/list.rs"]
 mod list;
 #[allow(dead_code)]
@@ -30,6 +33,7 @@ mod wire;
 
 mod commit;
 mod container;
+mod digits;
 mod inputs;
 mod launch;
 mod ledger;
@@ -44,6 +48,7 @@ mod socket;
 mod sys;
 mod task;
 mod tree;
+mod unpack;
 mod workdir;
 
 use container::{Condition, Container};
@@ -66,6 +71,11 @@ const STOP_GRACE: Duration = Duration::from_secs(1);
 static LEDGER: Ledger = Ledger::new();
 
 fn main() {
+    if env::args_os().nth(1).is_some_and(|word| word == settings::UNPACK) {
+        return unpack::run().unwrap_or_else(|error| {
+            fail(format_args!("cannot read the tasks' results: {error}; repeat the command"))
+        });
+    }
     // Only process 1 adopts all that a task leaves running, and any other would kill processes that are not a task's.
     if process::id() != 1 {
         eprintln!(
@@ -92,6 +102,7 @@ fn run() -> io::Result<Infallible> {
     let submission = variable(SUBMISSION_VARIABLE);
     thread::Builder::new().spawn(move || await_stop(&stops))?;
     let mut container = Container::prepare(&settings)?;
+    let counts_failures = settings.counts_failures;
     let mut runner = Runner::new(settings, container.directory(), node.clone(), submission, children)?;
     thread::Builder::new().spawn(|| queue::serve(&LEDGER))?;
     thread::Builder::new().spawn(move || commit::serve(&LEDGER, &node))?;
@@ -99,7 +110,7 @@ fn run() -> io::Result<Infallible> {
         let (lease, task) = LEDGER.begin();
         let (entry, condition) = runner.run(&task, lease.attempt, &LEDGER);
         let condition = if condition == Condition::Reusable { container.restore() } else { condition };
-        LEDGER.finish(entry, condition);
+        LEDGER.finish(entry, condition, counts_failures);
     }
 }
 

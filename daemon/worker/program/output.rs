@@ -2,7 +2,7 @@
 
 use crate::ledger::Ledger;
 use crate::list::Task;
-use crate::paths::{DONE, RESULTS, TASK};
+use crate::paths::{DONE, LOG, RESULTS, TASK};
 use crate::record::End;
 use crate::settings::SMALL_BYTES;
 use crate::{sys, tree};
@@ -91,7 +91,7 @@ fn store(
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             let names = tree::names(directory)?;
             // The marker goes first, so that a part of the old result never counts as done.
-            for prefix in [DONE, "log,", OUTPUT] {
+            for prefix in [DONE, LOG, OUTPUT] {
                 let mut old = names.iter().filter(|name| name.as_bytes().starts_with(prefix.as_bytes()));
                 old.try_for_each(|name| tree::remove(&directory.join(name)))?;
             }

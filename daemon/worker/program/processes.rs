@@ -1,9 +1,9 @@
 //! Watches the processes of a task until none is left: their output, their time and their memory.
 
+use crate::journal::Cause;
 use crate::ledger::Ledger;
 use crate::log::Log;
 use crate::memory::Memory;
-use crate::record::Cause;
 use crate::sys::{self, Reaped, Signals};
 use std::io::{PipeReader, Read};
 use std::os::fd::AsFd;
@@ -74,7 +74,6 @@ impl Watch<'_, '_> {
             if age >= next_sample {
                 self.observed.peak_bytes = self.observed.peak_bytes.max(memory.used_bytes());
                 next_sample = age + SAMPLE_INTERVAL;
-                self.log.name();
             }
             self.wait(next_sample.min(timeout).min(grace_end) - age);
             let now = Instant::now();

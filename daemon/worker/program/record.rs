@@ -1,7 +1,8 @@
 //! Writes an attempt in the formats that `src/journal.rs` and `src/facts.rs` describe and read. `tests/worker/record.rs` compares them.
 
+use crate::digits::encode as base64;
 use crate::facts::Mark;
-use std::fmt;
+use crate::journal::Cause;
 use std::time::Duration;
 
 /// How much of a failure's log the journal has.
@@ -12,30 +13,6 @@ pub enum End {
     Packed { suffix: String, content: Vec<u8> },
     Stored,
     Failed(Cause),
-}
-
-/// It is displayed as in the journal.
-#[derive(Clone, Copy)]
-pub enum Cause {
-    Exit(u8),
-    Timeout,
-    NoOutput,
-    Misplaced,
-    Memory,
-    Unfinished,
-}
-
-impl fmt::Display for Cause {
-    fn fmt(&self, to: &mut fmt::Formatter) -> fmt::Result {
-        to.write_str(match self {
-            Self::Exit(code) => return code.fmt(to),
-            Self::Timeout => "late",
-            Self::NoOutput => "empty",
-            Self::Misplaced => "misplaced",
-            Self::Memory => "memory",
-            Self::Unfinished => "unfinished",
-        })
-    }
 }
 
 pub struct Record<'a> {
@@ -51,7 +28,8 @@ pub struct Record<'a> {
 
 /// What an attempt adds to the two files.
 pub struct Entry {
-    pub has_succeeded: bool,
+    /// `None` if it has succeeded.
+    pub failure: Option<Cause>,
     pub journal: Vec<u8>,
     /// Empty if a task that has succeeded printed nothing.
     pub log: Vec<u8>,
@@ -74,25 +52,13 @@ impl Record<'_> {
             End::Stored => format!("stored,,:{key}:ok"),
             End::Failed(cause) => {
                 let excerpt = base64(&log[log.len().saturating_sub(EXCERPT_BYTES)..]);
-                format!("{cause},,{excerpt}:{key}:{attempt}")
+                format!("{},,{excerpt}:{key}:{attempt}", cause.word())
             }
         };
         let journal = format!("+{hundredths},{attempt},{peak},{marks},{node}\n>{hundredths},{ending}:\n");
-        let has_succeeded = !matches!(self.end, End::Failed(_));
+        let failure = if let End::Failed(cause) = self.end { Some(cause) } else { None };
         let log =
-            (!has_succeeded || !log.is_empty()).then(|| format!(">{key} {attempt}\n{}\n<\n", base64(log)));
-        Entry { has_succeeded, journal: journal.into(), log: log.unwrap_or_default().into() }
+            (failure.is_some() || !log.is_empty()).then(|| format!(">{key} {attempt}\n{}\n<\n", base64(log)));
+        Entry { failure, journal: journal.into(), log: log.unwrap_or_default().into() }
     }
-}
-
-fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for group in bytes.chunks(3) {
-        let bits =
-            group.iter().zip([16, 8, 0]).fold(0, |bits, (byte, shift)| bits | usize::from(*byte) << shift);
-        let digit = |index: usize| char::from(DIGITS[(bits >> (18 - 6 * index)) & 63]);
-        text.extend((0..4).map(|index| if index <= group.len() { digit(index) } else { '=' }));
-    }
-    text
 }

@@ -3,6 +3,7 @@
 use crate::container::Condition;
 use crate::facts::Mark;
 use crate::inputs::Inputs;
+use crate::journal::Cause;
 use crate::launch::Launcher;
 use crate::ledger::Ledger;
 use crate::list::Task;
@@ -10,7 +11,7 @@ use crate::log::Log;
 use crate::memory::Memory;
 use crate::output::Output;
 use crate::processes::{BUFFER_BYTES, Observed, Watch};
-use crate::record::{Cause, End, Entry, Record};
+use crate::record::{End, Entry, Record};
 use crate::settings::Settings;
 use crate::sys::Signals;
 use crate::tree::{self, path_of};
@@ -82,13 +83,13 @@ impl Runner {
             Err(Cause::Exit(1))
         });
         let took = began.elapsed();
-        let Attempt { log, marks, peak_bytes, condition, .. } = attempt;
+        let Attempt { mut log, marks, peak_bytes, condition, .. } = attempt;
         let condition = if took > MAX_REUSED_AFTER { Condition::Spent } else { condition };
         if ledger.is_cancelled() {
-            log.close(Some(Cause::Exit(137)));
+            log.close(Some("stopped".into()));
             return (None, condition);
         }
-        log.close(outcome.as_ref().err().copied());
+        log.close(outcome.as_ref().err().map(|cause| cause.message()));
         let end = match outcome {
             Ok(output) => output.keep(task, &self.submission, ledger),
             Err(cause) => Some(End::Failed(cause)),
@@ -112,6 +113,10 @@ impl Runner {
         let task = attempt.task;
         // The directory may have been made anew.
         env::set_current_dir(&self.directory)?;
+        if Inputs::are_gone(task) {
+            attempt.log.note("its input was removed from the volume to make room; repeat the command");
+            return Ok(Err(Cause::Exit(1)));
+        }
         let _inputs = Inputs::provide(task)?;
         let had = if task.prints_result { visible_names(&self.directory) } else { BTreeSet::new() };
         let observed = self.execute(attempt, ledger)?;

@@ -9,8 +9,8 @@
 //! | `stored` | `ok` | Empty. The result is in the task's directory |
 //! | An exit code, `late`, `empty`, `misplaced`, `memory` or `unfinished` | The attempt, from 0 | The end of the log |
 
+use crate::digits::decode;
 use crate::facts::Facts;
-use base64::prelude::{BASE64_STANDARD, Engine};
 use std::time::Duration;
 
 /// One attempt of a task.
@@ -70,7 +70,24 @@ pub enum Cause {
     Unfinished,
 }
 
+/// What a journal calls the causes other than an exit code.
+const CAUSES: [(Cause, &str); 5] = [
+    (Cause::Timeout, "late"),
+    (Cause::NoOutput, "empty"),
+    (Cause::Misplaced, "misplaced"),
+    (Cause::Memory, "memory"),
+    (Cause::Unfinished, "unfinished"),
+];
+
 impl Cause {
+    /// As in a journal.
+    pub fn word(self) -> String {
+        match self {
+            Self::Exit(code) => code.to_string(),
+            _ => CAUSES.iter().filter(|(cause, _)| *cause == self).map(|(_, word)| *word).collect(),
+        }
+    }
+
     /// The sentence for users.
     pub fn message(self) -> String {
         match self {
@@ -110,7 +127,7 @@ pub fn logs(file: &[u8]) -> impl Iterator<Item = (&str, u32, Vec<u8>)> {
     file.split(|byte| *byte == b'>').filter_map(|entry| {
         let (head, digits) = str::from_utf8(entry).ok()?.trim_end().strip_suffix('<')?.split_once('\n')?;
         let (key, attempt) = head.split_once(' ')?;
-        Some((key, attempt.parse().ok()?, BASE64_STANDARD.decode(digits.replace('\n', "")).ok()?))
+        Some((key, attempt.parse().ok()?, decode(&digits.replace('\n', ""))?))
     })
 }
 
@@ -120,15 +137,9 @@ impl Record {
         let line = str::from_utf8(line).ok()?.strip_prefix('>')?.strip_suffix(':')?;
         let [fields, key, end] = line.split(':').collect::<Vec<_>>().try_into().ok()?;
         let [hundredths, what, suffix, digits] = fields.split(',').collect::<Vec<_>>().try_into().ok()?;
-        let bytes = BASE64_STANDARD.decode(digits.replace(' ', "")).ok()?;
-        let cause = match what {
-            "late" => Some(Cause::Timeout),
-            "empty" => Some(Cause::NoOutput),
-            "memory" => Some(Cause::Memory),
-            "misplaced" => Some(Cause::Misplaced),
-            "unfinished" => Some(Cause::Unfinished),
-            code => code.parse().ok().map(Cause::Exit),
-        };
+        let bytes = decode(&digits.replace(' ', ""))?;
+        let named = CAUSES.iter().find(|(_, word)| *word == what).map(|(cause, _)| *cause);
+        let cause = named.or_else(|| what.parse().ok().map(Cause::Exit));
         let is_name = !suffix.contains(['/', '\0']);
         let end = match (what, end) {
             ("packed", "ok") if is_name => End::Packed { suffix: suffix.into(), content: bytes },

@@ -3,12 +3,14 @@
 //! | Module | Written by | Read by |
 //! |---|---|---|
 //! | [`list`], [`settings`] | The client | Workers, and the leader |
+//! | [`roster`] | The client | Any node, and other clients |
 //! | [`protocol`] | Workers, their node and the leader | The same |
-//! | [`journal`], [`facts`] | Workers | The client, and the leader |
+//! | [`journal`], [`facts`] | Workers | All of these |
 //!
 //! `build.rs` compiles `program/` by itself, with only the standard library. The modules that it includes from here must
 //! therefore use no other crate.
 
+mod digits;
 pub mod facts;
 pub mod journal;
 pub mod list;
@@ -16,6 +18,7 @@ pub mod list;
 pub mod overlay;
 pub mod paths;
 pub mod protocol;
+pub mod roster;
 pub mod settings;
 pub mod wire;
 

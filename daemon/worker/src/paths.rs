@@ -23,19 +23,27 @@ pub const STORED: &str = "/gaggle/stored";
 pub const RESULTS: &str = "/gaggle/tasks";
 /// The volume's directory of the submission, with its task list, journals and logs.
 pub const SUBMISSION: &str = "/gaggle/batch";
+/// Where the reduce step has the results that are in journals.
+pub const PACKED: &str = "/gaggle/packed";
 /// The values of `--env`, as lines of `export NAME='VALUE'`.
 pub const VARIABLES: &str = "/gaggle/variables";
 
+/// The name in [`SUBMISSION`] of the [roster](crate::roster).
+pub const ROSTER: &str = "roster";
+/// The directory in [`SUBMISSION`] of the task list. It is apart from the journals, which clients keep listing.
+pub const LIST: &str = "list";
 /// Ends the name of a journal.
 pub const JOURNAL: &str = ".journal";
 /// Ends the name of a file of logs.
 pub const LOGS: &str = ".logs";
+/// Begins the name of the log in the directory of a result that had a pod of its own. Its [facts](crate::facts) follow.
+pub const LOG: &str = "log,";
 /// Begins the name of the marker in a result's directory. The submission's name follows.
 pub const DONE: &str = "done-";
 
-/// The name in [`SUBMISSION`] of a part of the task list.
+/// The path in [`SUBMISSION`] of a part of the task list.
 pub fn part(index: u32) -> String {
-    format!("part-{}.tasks", u64::from(index) + 1)
+    format!("{LIST}/{index}")
 }
 
 /// The name in [`SUBMISSION`], without [`JOURNAL`] or [`LOGS`], of the files to which a node's workers append. `round`

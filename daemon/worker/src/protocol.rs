@@ -28,6 +28,19 @@ record! {
         pub lease: Lease,
         /// Whether it has a result.
         pub has_succeeded: bool,
+        /// Whether it has failed because the kernel killed one of its processes.
+        pub lacked_memory: bool,
+    }
+}
+
+record! {
+    /// An attempt that has begun.
+    #[derive(Copy)]
+    pub struct Begun {
+        /// Which.
+        pub lease: Lease,
+        /// Its age.
+        pub micros: u64,
     }
 }
 
@@ -44,8 +57,8 @@ record! {
         pub finished: u32,
         /// How long those have kept the worker busy.
         pub finished_micros: u64,
-        /// The age of the running attempt.
-        pub running_micros: Option<u64>,
+        /// The attempt that runs.
+        pub running: Option<Begun>,
     }
 }
 

@@ -14,6 +14,8 @@ record! {
         pub timeout_seconds: Option<u64>,
         /// A command that exits with 0 is done even if the kernel has killed one of its processes.
         pub allows_oom_kills: bool,
+        /// After a failure no task begins until the leader has heard of it, so that few run beyond `--max-fails`.
+        pub counts_failures: bool,
         /// The usual libraries are told to start `$GAGGLE_CPUS` threads.
         pub limits_threads: bool,
         /// Each task starts in a copy of [`INCLUDE`](crate::paths::INCLUDE).
@@ -24,6 +26,10 @@ record! {
         pub mounts: Vec<String>,
     }
 }
+
+/// The argument with which the program only fills [`PACKED`](crate::paths::PACKED) with the results of its submission. Their number
+/// follows.
+pub const UNPACK: &str = "unpack";
 
 /// The variable with the name of the worker's node.
 pub const NODE_VARIABLE: &str = "GAGGLE_NODE";

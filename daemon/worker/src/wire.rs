@@ -126,12 +126,12 @@ pub(crate) use record;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::{Ask, Change, Ended, Lease, Reply};
+    use crate::protocol::{Ask, Begun, Change, Ended, Lease, Reply};
 
     fn ask() -> Ask {
         let lease = Lease { part: 1, offset: 20, attempt: 3 };
-        let ended = vec![Ended { lease, has_succeeded: true }];
-        Ask { holding: vec![lease; 2], ended, running_micros: Some(0), ..Ask::default() }
+        let ended = vec![Ended { lease, has_succeeded: true, lacked_memory: false }];
+        Ask { holding: vec![lease; 2], ended, running: Some(Begun { lease, micros: 0 }), ..Ask::default() }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! A pool: an entrypoint whose only step runs in as many pods as a task queue asks for. The pods are that queue's workers.
+//! A pool: a template whose only step runs in as many pods as a task queue asks for. The pods are that queue's workers.
 //!
 //! The queue is in the leader's memory. It reads a [`Pool`], and writes its [`Demand`] and finally its report.
 
@@ -8,11 +8,18 @@ use crate::task::Report;
 use gaggle_sched::state::{Key, Object, Store, Write};
 use serde::{Deserialize, Serialize};
 
-/// The annotation, with a [`TaskList`] as JSON, that makes an entrypoint of `steps` a pool.
+/// The annotation, with a [`TaskList`] as JSON, that makes a template of `steps` a pool.
 pub const QUEUE: &str = "gaggle.dev/queue";
+/// The name of the entrypoint's first step, which alone can be a pool.
+pub const STEP: &str = "tasks";
+/// The path of that step's node.
+pub(crate) const PATH: &str = "[0].tasks";
+/// The message of a pool that has reached [`TaskList::max_fails`].
+pub const MAX_FAILS_REACHED: &str = "--max-fails is reached";
 
 /// Where a pool's tasks are.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub struct TaskList {
     /// A shared volume in the Workflow's namespace.
     pub claim: String,
@@ -20,10 +27,39 @@ pub struct TaskList {
     pub directory: String,
     /// Some may not have been written yet.
     pub parts: u32,
-    /// In all parts.
-    pub tasks: u64,
+    /// The tasks of the whole run, of which the parts have those that must run.
+    pub total: u64,
+    /// Those that had a result already.
+    pub up_to_date: u64,
     /// How often a failed task runs again.
     pub retries: u32,
+    /// So many failed tasks end the pool.
+    pub max_fails: Option<u64>,
+    /// Whether workers have a limit on their memory. A task that exceeds it says nothing about its node.
+    pub limits_memory: bool,
+}
+
+impl TaskList {
+    /// The number of an attempt among those of its run. A task that leaves a [faulty node](crate::faults) has a second run, with
+    /// all its retries.
+    pub fn retry_of(&self, attempt: u32) -> u32 {
+        attempt % self.retries.saturating_add(1)
+    }
+}
+
+/// An attempt that has run for long enough to be worth a record. A new leader leaves it to its worker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Running {
+    /// The key of its task.
+    pub key: String,
+    /// From 0.
+    pub attempt: u32,
+    /// The name of its worker's pod.
+    pub pod: String,
+    /// That pod's node.
+    pub node: String,
+    /// When it began, in seconds since 1970.
+    pub since: u64,
 }
 
 /// What a queue asks of its pool.
@@ -38,6 +74,10 @@ pub struct Demand {
     pub done: u64,
     /// All tasks.
     pub total: u64,
+    /// Ordered by their pods.
+    pub running: Vec<Running>,
+    /// The pods on silent nodes that are no longer waited for.
+    pub abandoned: Vec<String>,
     /// What the queue waits for.
     pub message: Option<String>,
 }
@@ -54,7 +94,7 @@ pub struct Workers {
     pub(crate) reported: Option<i64>,
 }
 
-/// An unfinished pool.
+/// The pool of a Workflow.
 pub struct Pool {
     /// The Workflow's UID, and how often a user has retried it. With another, the queue starts anew.
     pub round: (String, u32),
@@ -62,6 +102,8 @@ pub struct Pool {
     pub list: Result<TaskList, serde_json::Error>,
     /// As last written.
     pub demand: Demand,
+    /// Whether it has ended, or its Workflow has.
+    pub is_finished: bool,
     /// Whether the queue has written its report.
     pub has_report: bool,
     /// Whether a user has suspended the Workflow.
@@ -73,19 +115,30 @@ pub struct Pool {
 }
 
 impl Pool {
-    /// That of a Workflow.
+    /// That of a Workflow, from its start until it has finished.
     pub fn of(store: &Store, key: &Key) -> Option<Self> {
         let records = Records::of(store, key).filter(|records| !records.workflow.is_terminating())?;
-        let run = records.run().filter(|run| !run.phase.is_finished())?;
-        let root = records.node("").filter(|root| !root.phase.is_finished())?;
-        let workers = root.workers.as_ref()?;
+        records.run().filter(|run| !run.phase.is_finished())?;
+        records.node(PATH).filter(|node| node.workers.is_some() && !node.phase.is_finished())?;
+        Self::at_any_time(store, key)
+    }
+
+    /// As [`Self::of`], also before and after.
+    pub fn at_any_time(store: &Store, key: &Key) -> Option<Self> {
+        let records = Records::of(store, key)?;
+        let run = records.run()?;
         let program = records.program()?;
+        let list = program.templates.values().find_map(|template| template.annotations.get(QUEUE))?;
+        let node = records.node(PATH).unwrap_or_default();
+        let none = Workers::default();
+        let workers = node.workers.as_ref().unwrap_or(&none);
         let pods = workers.open.iter().filter_map(|path| records.node(path)?.pod.clone());
         Some(Self {
             round: (records.workflow.uid().into(), run.retries),
-            list: serde_json::from_str(program.templates.get(&root.template)?.annotations.get(QUEUE)?),
+            list: serde_json::from_str(list),
             demand: workers.demand.clone(),
-            has_report: root.report.is_some(),
+            is_finished: run.phase.is_finished() || node.phase.is_finished(),
+            has_report: node.report.is_some(),
             is_suspended: records.workflow.value()["spec"]["suspend"] == true,
             open: workers.open.len(),
             pods: pods.map(|name| Key::new(PODS, &key.namespace, name)).collect(),
@@ -95,10 +148,10 @@ impl Pool {
     /// Records the demand, and with a report ends the pool. `store` must be the state that this was read from.
     pub fn update(store: &Store, key: &Key, demand: Demand, report: Option<Report>) -> Option<Write> {
         let records = Records::of(store, key)?;
-        let mut root = Node::clone(&*records.node("")?);
-        root.workers.as_mut()?.demand = demand;
-        root.report = report.map(Box::new);
-        Some(records.put_node(&root))
+        let mut node = Node::clone(&*records.node(PATH)?);
+        node.workers.as_mut()?.demand = demand;
+        node.report = report.map(Box::new);
+        Some(records.put_node(&node))
     }
 }
 

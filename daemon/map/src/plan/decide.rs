@@ -93,7 +93,8 @@ pub(crate) fn missing<'a>(
             .as_ref()
             .map_or_else(|| sizer.choose(results, &mut tasks), |reduce| sizer.for_single(&reduce.key))
     });
-    let placement = Placement { avoided, memory };
+    let done = results.plan.tasks.iter().filter(|task| results.of(task).is_some()).count();
+    let placement = Placement { avoided, memory, done, max_fails: history.failures_left(policy) };
     (!tasks.is_empty() || reduce.is_some()).then_some(Missing { tasks, reduce, placement })
 }
 
@@ -109,9 +110,11 @@ pub(crate) struct Division<'a> {
 pub(crate) fn work<'a>(name: String, left: Missing<'a>, division: Division<'a>, policy: &Policy) -> Work<'a> {
     let Division { kind, pods, groups } = division;
     let pods = if groups.is_empty() { Pods::Reduce } else { pods };
-    // Where the results of workers are is known only afterwards.
-    let has_all = kind == Kind::Workflow && pods == Pods::Tasks && groups.len() == left.tasks.len();
-    let reduce = left.reduce.filter(|_| pods == Pods::Reduce || has_all);
+    let has_all = kind == Kind::Workflow && groups.iter().map(Vec::len).sum::<usize>() == left.tasks.len();
+    let mut reduce = left.reduce.filter(|_| pods == Pods::Reduce || has_all);
+    if let Some(reduce) = reduce.as_mut().filter(|_| pods == Pods::Queue) {
+        reduce.queued = left.tasks.iter().map(|task| task.key.clone()).collect();
+    }
     // A task whose input is in another volume would wait in vain if that file were removed.
     let reads_volume =
         groups.iter().flatten().flat_map(|task| task.item.inputs()).any(|input| input.in_volume().is_some());

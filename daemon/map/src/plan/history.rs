@@ -1,13 +1,14 @@
 //! What happened to the tasks while this process watched them.
 
 use super::layout::batch_key;
-use super::nodes::Nodes;
 use super::results::Results;
 use super::sizing::Sizer;
 use super::state::State;
 use super::submission::Submission;
 use super::tasks::Plan;
 use crate::spec::{Policy, Spec};
+use gaggle_workflow::faults::Nodes;
+use gaggle_workflow::record::Phase;
 use serde::Serialize;
 use std::collections::{BTreeMap, HashMap};
 
@@ -87,7 +88,13 @@ impl History {
     pub(crate) fn note_ended(&mut self, spec: &Spec, ended: &[(String, State)]) {
         let telling =
             ended.iter().filter(|(_, state)| spec.resources.memory.is_none() || !state.ran_out_of_memory());
-        telling.for_each(|(key, state)| self.nodes.note(key, state));
+        for (key, state) in telling {
+            match state.node.as_deref().filter(|node| !node.is_empty()) {
+                Some(node) if state.has_failed() => self.nodes.note_failure(key, node, state.attempt),
+                Some(node) if state.phase == Phase::Succeeded => self.nodes.note_success(key, node),
+                _ => {}
+            }
+        }
         if !ended.is_empty() {
             self.nodes.judge();
         }
@@ -101,6 +108,15 @@ impl History {
     /// Whether that is one with more memory.
     pub(crate) fn will_grow(&self, key: &str, state: &State) -> bool {
         state.ran_out_of_memory() && self.sizer.as_ref().is_some_and(|sizer| sizer.can_grow(key))
+    }
+
+    /// Takes in the tasks that a queue has run beyond their `retries`, after they failed on a faulty node.
+    pub(crate) fn note_moves(&mut self, plan: &Plan, later: &Self, retries: u32) {
+        for (key, state) in later.states.iter().filter(|(_, state)| state.attempt > retries) {
+            if let Some(node) = self.nodes.note_move(key, state.node.as_deref().unwrap_or_default()) {
+                self.restarts.entry(format!("after failing on {node}")).or_default().push(plan.describe(key));
+            }
+        }
     }
 
     /// Forgets the failures of those tasks, so that they are missing again.

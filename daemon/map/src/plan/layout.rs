@@ -9,7 +9,7 @@
 //! | `tasks/KEY/output/` | What a task wrote |
 //! | `tasks/KEY/log,FACTS` | The end of its log. The name has its [facts](gaggle_worker::facts), so a listing shows them |
 //! | `tasks/KEY/done-WORKFLOW` | Its container's last act, if the command succeeded |
-//! | `batches/RECIPE/WORKFLOW/` | The keys of each part, pod or batch; the task list or the batches' scripts; journals and logs |
+//! | `batches/RECIPE/WORKFLOW/` | The keys of each part, pod or batch; the roster and the task list, or the batches' scripts; journals and logs |
 //! | `batches/RECIPE/parts` | What that recipe is [made of](super::parts) |
 //! | `origins/HASH.json` | Which input each result in one local directory is from |
 //! | `origins/HASH.memory` | The size that `--memory auto` has learnt for that directory |
@@ -23,7 +23,7 @@
 //!
 //! Once its pod is known to have succeeded, a result is sealed: `done-WORKFLOW` becomes a link to the hash of the output.
 
-pub(crate) use gaggle_worker::paths::{DONE, JOURNAL, LOGS};
+pub(crate) use gaggle_worker::paths::{DONE, JOURNAL, LOG, LOGS};
 pub(crate) use gaggle_worker::settings::{MAX_LOG_BYTES, SMALL_BYTES};
 
 pub(crate) const INPUTS: &str = "inputs";
@@ -33,7 +33,6 @@ pub(crate) const SURVEYS: &str = "surveys";
 pub(crate) const INCLUDES: &str = "includes";
 pub(crate) const TASKS: &str = "tasks";
 pub(crate) const OUTPUT: &str = "output";
-pub(crate) const LOG: &str = "log,";
 pub(crate) const LIST: &str = "results.txt";
 pub(crate) const UNPACK: &str = "unpack.sh";
 pub(crate) const BATCHES: &str = "batches";

@@ -11,7 +11,6 @@ mod image;
 mod item;
 pub(crate) mod layout;
 pub(crate) mod links;
-mod nodes;
 pub(crate) mod packages;
 pub(crate) mod parts;
 pub(crate) mod pipes;

@@ -101,6 +101,12 @@ impl<'a> Results<'a> {
             .or_else(|| self.outcomes.get(&stored.workflow)?.get(&stored.key)?.facts.as_ref())
     }
 
+    /// Whether a journal says that all files of this result were stored.
+    pub(crate) fn is_recorded(&self, stored: &Stored) -> bool {
+        let outcome = self.outcomes.get(&stored.workflow).and_then(|outcomes| outcomes.get(&stored.key));
+        outcome.is_some_and(|outcome| outcome.failure.is_none())
+    }
+
     pub(crate) fn insert(&mut self, stored: Stored) {
         if let Some(why) = hollow(self.plan, &stored) {
             self.doubted.insert(stored.key.clone());
@@ -186,6 +192,7 @@ impl<'a> Results<'a> {
             key,
             parts: parts.collect(),
             elsewhere: elsewhere.map(|stored| (stored.key.clone(), stored.clone())).collect(),
+            queued: HashSet::new(),
         })
     }
 

@@ -7,7 +7,7 @@ use gaggle_base::listing::{Entry, Kind, escape};
 use gaggle_base::platform::{to_bytes, to_path};
 use gaggle_client_base::volume::{Local, path_of};
 use gaggle_worker::facts::Facts;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -103,6 +103,8 @@ pub(crate) struct Reduce {
     pub parts: Vec<(String, usize)>,
     /// The results that have no task directory in the volume, by key: packed ones, and local ones.
     pub elsewhere: BTreeMap<String, Rc<Stored>>,
+    /// The keys of the results that the workers of the same submission make.
+    pub queued: HashSet<String>,
 }
 
 impl Reduce {

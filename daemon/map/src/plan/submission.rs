@@ -14,9 +14,10 @@ pub(crate) enum Kind {
     Job,
 }
 
-/// What the pods run. A Workflow of tasks may end with the reduce step.
+/// What the pods run. A Workflow may end with the reduce step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Pods {
+    /// Each runs one task: in a Job, or where a node cannot run workers.
     #[default]
     Tasks,
     /// Workers take the tasks from a queue.
@@ -56,6 +57,10 @@ pub(crate) struct Placement {
     pub avoided: BTreeSet<String>,
     /// Set with `--memory auto`, in bytes.
     pub memory: Option<u64>,
+    /// The tasks that have a result.
+    pub done: usize,
+    /// What is left of `--max-fails`.
+    pub max_fails: Option<usize>,
 }
 
 #[derive(Clone, Default)]
@@ -109,7 +114,8 @@ impl<'a> Work<'a> {
 
     pub(crate) fn members(&self) -> Members {
         let keys = self.groups.iter().map(|tasks| tasks.iter().map(|task| task.key.clone()).collect());
-        keys.chain(self.reduce.iter().map(|reduce| vec![reduce.key.clone()])).collect()
+        let reduce = self.reduce.iter().filter(|_| self.pods != Pods::Queue);
+        keys.chain(reduce.map(|reduce| vec![reduce.key.clone()])).collect()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Which workers a queue keeps, how many it asks for, and when it has finished.
 
 use super::{Node, Queue, Worker};
-use gaggle_workflow::pool::Demand;
+use gaggle_workflow::pool::{Demand, MAX_FAILS_REACHED};
 use gaggle_workflow::task::Report;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,32 +13,41 @@ const START_WITHIN: Duration = Duration::from_secs(5);
 const MAX_IDLE: Duration = Duration::from_secs(3);
 /// A worker gives its place to another run only after this time, so that starting it was worthwhile.
 const MIN_TURN: Duration = Duration::from_secs(3);
+/// Under a quota, the pods of other runs cannot even be created to wait. So workers leave after this time.
+const RATIONED_TURN: Duration = Duration::from_secs(10);
 /// Workers that fail without a task: so many on a node make the others avoid it, and so many in all end the run.
 const FALSE_STARTS_OF_NODE: u32 = 2;
 const MAX_FALSE_STARTS: u32 = 6;
-/// The progress in the Workflow's status is this old at most.
-const PUBLISH_EVERY: Duration = Duration::from_secs(2);
+/// The progress and the running attempts in the pool's record are this old at most.
+const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 
 /// What a queue knows of the cluster.
 #[derive(Clone, Default)]
 pub(crate) struct Surroundings {
     pub ready: BTreeSet<Node>,
+    /// The nodes that do not answer.
+    pub silent: BTreeSet<Node>,
     /// The nodes that the whole Workflow avoids.
     pub avoided: BTreeSet<Node>,
     pub is_suspended: bool,
+    /// Whether the namespace has a ResourceQuota.
+    pub has_quota: bool,
     /// The age of the newest waiting pod that has a better claim to a worker's place.
     pub rival_age: Option<Duration>,
 }
 
 impl Queue {
     /// Dismisses the workers that should exit, and returns what the pool should have.
-    pub(crate) fn review(&mut self, surroundings: Surroundings, now: Duration) -> Demand {
+    pub(crate) fn review(&mut self, mut surroundings: Surroundings, now: Duration) -> Demand {
+        self.faults.judge(&mut self.tasks, now);
+        surroundings.avoided.extend(self.faults.avoided.iter().cloned());
         let has_ended = self.report().is_some();
         let age = |since: Option<Duration>| since.map_or(Duration::ZERO, |since| now.saturating_sub(since));
         for worker in self.workers.values_mut() {
             // A pod that has waited for long may never fit, so workers make way for it ever more rarely.
-            let must_yield =
-                surroundings.rival_age.is_some_and(|rival| age(worker.started) > MIN_TURN.max(rival / 2));
+            let turn = surroundings.rival_age.map(|rival| MIN_TURN.max(rival / 2));
+            let mut turns = turn.into_iter().chain(surroundings.has_quota.then_some(RATIONED_TURN));
+            let must_yield = turns.any(|turn| age(worker.started) > turn);
             // A later worker is on such a node only if no other was possible.
             let is_misplaced = surroundings.avoided.contains(&worker.node)
                 && !self.surroundings.avoided.contains(&worker.node);
@@ -50,11 +59,13 @@ impl Queue {
         Demand {
             workers: if has_ended { 0 } else { self.wanted_workers(now) },
             avoided: self.avoided_nodes(now).iter().map(ToString::to_string).collect(),
-            done: self.tasks.succeeded as u64,
+            done: self.tasks.list.up_to_date.saturating_add(self.tasks.succeeded as u64),
+            total: self.tasks.list.total,
+            running: self.running(now),
+            abandoned: self.abandoned(now),
             message: self
                 .only_waits_for_retries(now)
                 .then(|| "failed tasks pause before their next attempt".into()),
-            ..Demand::default()
         }
     }
 
@@ -77,8 +88,7 @@ impl Queue {
         {
             return busy + starved + waiting;
         }
-        let running =
-            self.workers.values().filter_map(|worker| Some(now.saturating_sub(worker.running_since?)));
+        let running = self.workers.values().filter_map(|worker| Some(now.saturating_sub(worker.running?.1)));
         let workers = self.pace.workers(busy + waiting, &Vec::from_iter(running), now);
         // A repeat may need a node that has no worker.
         let least = FIRST_WORKERS.max(busy + usize::from(self.tasks.due(now).next().is_some()));
@@ -97,6 +107,7 @@ impl Queue {
         repeat
             .into_iter()
             .flat_map(|id| &self.tasks.all[id].failed_on)
+            .chain(&self.faults.avoided)
             .chain(broken.map(|(node, _)| node))
             .chain(self.trials.paused(&self.surroundings.ready, now))
             .collect()
@@ -105,15 +116,18 @@ impl Queue {
     /// `None` while tasks are left that can run.
     pub(crate) fn report(&self) -> Option<Report> {
         let failed = self.tasks.failed;
-        let has_all =
-            self.is_open && self.next_part().is_none() && self.tasks.succeeded + failed == self.len();
+        let has_all = self.is_open && self.has_all_parts() && self.tasks.succeeded + failed == self.len();
         let is_hopeless = self.false_starts.values().sum::<u32>() >= MAX_FALSE_STARTS
             && self.workers.values().all(|worker| worker.started.is_none());
         let error = match &self.last_failure {
+            _ if self.faults.is_pending => return None,
+            _ if !has_all && self.is_stopped() => Some(MAX_FAILS_REACHED.into()),
             _ if !has_all && !is_hopeless => return None,
             _ if has_all && failed == 0 => None,
             Some(why) => Some(format!("a worker failed: {why}")),
-            None => Some(format!("{failed} of {} tasks failed", self.len())),
+            None => {
+                Some(format!("{failed} of {} tasks failed", self.tasks.list.total.max(self.len() as u64)))
+            }
         };
         Some(Report { error, ..Report::default() })
     }
@@ -127,6 +141,7 @@ pub(crate) fn is_due(demand: &Demand, stored: &Demand, open: usize, age: Duratio
     needs_more
         || needs_fewer
         || (&demand.avoided, &demand.message) != (&stored.avoided, &stored.message)
-        || demand.done != stored.done && age >= PUBLISH_EVERY
+        || demand.abandoned != stored.abandoned
+        || (demand.done, &demand.running) != (stored.done, &stored.running) && age >= PUBLISH_EVERY
         || demand.total != stored.total
 }

@@ -1,8 +1,10 @@
-//! The queue of one submission. Pure: times are passed in, as durations since any fixed moment.
+//! The queue of one submission. Pure: times are passed in, as durations since 1970.
 
 mod backlog;
 mod demand;
+mod faults;
 mod pace;
+mod running;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -13,8 +15,9 @@ pub(crate) use demand::{Surroundings, is_due};
 pub(crate) use tasks::Listed;
 
 use backlog::Choice;
-use gaggle_worker::journal::{End, Record};
-use gaggle_worker::protocol::{Ask, Ended, Lease};
+use faults::Faults;
+use gaggle_worker::journal::{Cause, End, Record};
+use gaggle_worker::protocol::{Ask, Begun, Ended, Lease};
 use gaggle_workflow::pool::TaskList;
 use pace::Pace;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +26,7 @@ use std::time::Duration;
 use tasks::{State, Tasks};
 use trials::{Allowance, Trials};
 
-/// A task's position in the whole list.
+/// A task's position among those that the queue has read.
 pub(crate) type Id = usize;
 /// A node's name.
 pub(crate) type Node = Arc<str>;
@@ -36,14 +39,17 @@ const MAX_REPEATS_SEEN: usize = 1000;
 /// A pod that has a node.
 #[derive(Default)]
 struct Worker {
+    pod: String,
     node: Node,
     /// The nodes that its pod was to avoid. If it is on one of them, no other was possible.
     avoided: BTreeSet<Node>,
     /// When it first asked.
     started: Option<Duration>,
     holding: BTreeSet<Id>,
-    /// When its running attempt began.
-    running_since: Option<Duration>,
+    /// The attempt that runs, and when it began.
+    running: Option<(Lease, Duration)>,
+    /// Since when its node has not answered.
+    silent_since: Option<Duration>,
     idle_since: Option<Duration>,
     /// Since when it has found only tasks for other nodes.
     starved_since: Option<Duration>,
@@ -61,11 +67,10 @@ pub(crate) enum Exit {
 #[derive(Default)]
 pub(crate) struct Queue {
     tasks: Tasks,
-    parts: u32,
-    all_parts: u32,
     workers: BTreeMap<Uid, Worker>,
     pace: Pace,
     trials: Trials,
+    faults: Faults,
     /// Nothing is leased until the queue knows what has run, and what workers hold.
     is_open: bool,
     surroundings: Surroundings,
@@ -79,19 +84,22 @@ pub(crate) struct Queue {
 
 impl Queue {
     pub(crate) fn new(list: &TaskList) -> Self {
-        let mut queue = Self { all_parts: list.parts, ..Self::default() };
-        queue.tasks.retries = list.retries;
+        let mut queue = Self::default();
+        queue.tasks.list = list.clone();
         queue
     }
 
-    /// The index of the part that [`Self::add_part`] takes next.
-    pub(crate) fn next_part(&self) -> Option<u32> {
-        (self.parts < self.all_parts).then_some(self.parts)
+    pub(crate) fn has_all_parts(&self) -> bool {
+        self.tasks.parts.len() >= self.tasks.list.parts as usize
     }
 
-    pub(crate) fn add_part(&mut self, tasks: Vec<Listed>) {
-        tasks.into_iter().for_each(|task| self.tasks.push(self.parts, task));
-        self.parts += 1;
+    pub(crate) fn lacks_part(&self, index: u32) -> bool {
+        index < self.tasks.list.parts && !self.tasks.parts.contains_key(&index)
+    }
+
+    /// Parts may come in any order.
+    pub(crate) fn add_part(&mut self, index: u32, tasks: Vec<Listed>) {
+        self.tasks.add_part(index, tasks);
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -100,10 +108,22 @@ impl Queue {
 
     /// Takes in a record from the journal of this node. It may be known already.
     pub(crate) fn add_record(&mut self, record: &Record, node: &Node, now: Duration) {
-        match (self.tasks.with_key(&record.key), &record.end) {
-            (Some(id), End::Failed(failure)) => self.tasks.fail(id, failure.attempt, node.clone(), now),
-            (Some(id), _) => self.tasks.set(id, State::Succeeded),
-            (None, _) => {}
+        let Some(id) = self.tasks.with_key(&record.key) else { return };
+        match &record.end {
+            End::Failed(failure) => self.fail(id, failure.attempt, failure.cause == Cause::Memory, node, now),
+            _ => self.succeed(id, node),
+        }
+    }
+
+    fn succeed(&mut self, id: Id, node: &Node) {
+        self.tasks.set(id, State::Succeeded);
+        self.faults.note_success(&self.tasks, id, node);
+    }
+
+    fn fail(&mut self, id: Id, attempt: u32, lacked_memory: bool, node: &Node, now: Duration) {
+        self.tasks.fail(id, attempt, node.clone(), now);
+        if !(lacked_memory && self.tasks.list.limits_memory) {
+            self.faults.note_failure(&self.tasks, id, attempt, node);
         }
     }
 
@@ -112,8 +132,8 @@ impl Queue {
         self.is_open = true;
     }
 
-    pub(crate) fn add_worker(&mut self, uid: &Uid, node: Node, avoided: BTreeSet<Node>) {
-        self.workers.insert(uid.clone(), Worker { node, avoided, ..Worker::default() });
+    pub(crate) fn add_worker(&mut self, uid: &Uid, pod: &str, node: Node, avoided: BTreeSet<Node>) {
+        self.workers.insert(uid.clone(), Worker { pod: pod.into(), node, avoided, ..Worker::default() });
     }
 
     pub(crate) fn has_heard(&self, uid: &Uid) -> bool {
@@ -131,21 +151,27 @@ impl Queue {
 
     /// Takes in what a worker says. Returns the leases that it must drop.
     pub(crate) fn hear(&mut self, uid: &Uid, ask: &Ask, now: Duration) -> Vec<Lease> {
-        let Some(worker) = self.workers.get_mut(uid) else { return ask.holding.clone() };
-        worker.started.get_or_insert(now);
-        worker.running_since = ask.running_micros.map(|age| now.saturating_sub(Duration::from_micros(age)));
+        let Some(node) = self.workers.get(uid).map(|it| it.node.clone()) else { return ask.holding.clone() };
         self.pace.add(ask.finished, Duration::from_micros(ask.finished_micros), now);
-        for Ended { lease, has_succeeded } in &ask.ended {
+        for Ended { lease, has_succeeded, lacked_memory } in &ask.ended {
             let Some(id) = self.tasks.of_lease(*lease) else { continue };
             if *has_succeeded {
-                self.tasks.set(id, State::Succeeded);
-                self.false_starts.remove(&worker.node);
-                self.trials.note_success(&worker.node);
+                self.succeed(id, &node);
+                self.false_starts.remove(&node);
+                self.trials.note_success(&node);
             } else {
-                self.trials.note_failure(&worker.node, now);
-                self.tasks.fail(id, lease.attempt, worker.node.clone(), now);
+                self.trials.note_failure(&node, now);
+                self.fail(id, lease.attempt, *lacked_memory, &node, now);
             }
         }
+        let cut_off = ask.running.map(|running| running.lease).filter(|_| self.is_stopped());
+        let Some(worker) = self.workers.get_mut(uid) else { return ask.holding.clone() };
+        worker.started.get_or_insert(now);
+        // The start stays as first heard, so that its record does not change.
+        worker.running = ask.running.map(|Begun { lease, micros }| {
+            let known = worker.running.filter(|(known, _)| *known == lease);
+            known.unwrap_or((lease, now.saturating_sub(Duration::from_micros(micros))))
+        });
         let before = std::mem::take(&mut worker.holding);
         let mut revoked = Vec::new();
         for lease in &ask.holding {
@@ -160,14 +186,21 @@ impl Queue {
             }
         }
         worker.idle_since = worker.holding.is_empty().then(|| worker.idle_since.unwrap_or(now));
+        revoked.extend(cut_off);
         revoked
+    }
+
+    /// Whether `--max-fails` has ended the run.
+    fn is_stopped(&self) -> bool {
+        self.is_open && !self.faults.is_pending && self.tasks.have_too_many_failed()
     }
 
     /// The next tasks of a worker that has none to run.
     pub(crate) fn lease(&mut self, uid: &Uid, now: Duration) -> Vec<Lease> {
         // Near the end, each worker gets no more than its share.
         let size = self.pace.lease().min(self.tasks.backlog.len().div_ceil(self.workers.len().max(1))).max(1);
-        let Some(worker) = self.workers.get_mut(uid).filter(|it| self.is_open && !it.is_dismissed) else {
+        let is_open = self.is_open && !self.tasks.have_too_many_failed();
+        let Some(worker) = self.workers.get_mut(uid).filter(|it| is_open && !it.is_dismissed) else {
             return Vec::new();
         };
         let size = match self.trials.allowance(&worker.node, &self.surroundings.ready, now) {

@@ -3,7 +3,10 @@
 use super::backlog::{Backlog, Home};
 use super::{Id, Node, Uid};
 use gaggle_worker::protocol::Lease;
+use gaggle_workflow::pool::TaskList;
 use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The wait before the first retry. Each further one is three times as long, so four retries outlast a server's restart.
@@ -30,6 +33,7 @@ pub(super) enum State {
 }
 
 pub(super) struct Task {
+    pub key: Arc<str>,
     /// Its current attempt.
     pub lease: Lease,
     pub state: State,
@@ -40,23 +44,37 @@ pub(super) struct Task {
 
 #[derive(Default)]
 pub(super) struct Tasks {
-    /// In the order of the list, and so of their leases.
+    /// In the order in which their parts have arrived.
     pub all: Vec<Task>,
+    /// The tasks of each part that has.
+    pub parts: HashMap<u32, Range<Id>>,
     pub backlog: Backlog,
     /// The tasks that run again, by when they are due.
     pub repeats: BTreeSet<(Duration, Id)>,
     pub succeeded: usize,
     pub failed: usize,
-    pub retries: u32,
-    by_key: HashMap<String, Id>,
+    pub list: TaskList,
+    by_key: HashMap<Arc<str>, Id>,
 }
 
 impl Tasks {
-    pub(super) fn push(&mut self, part: u32, Listed { key, offset, home }: Listed) {
-        self.by_key.insert(key, self.all.len());
+    pub(super) fn add_part(&mut self, part: u32, tasks: Vec<Listed>) {
+        self.parts.insert(part, self.all.len()..self.all.len() + tasks.len());
+        tasks.into_iter().for_each(|task| self.push(part, task));
+    }
+
+    fn push(&mut self, part: u32, Listed { key, offset, home }: Listed) {
+        let key = Arc::<str>::from(key);
+        self.by_key.insert(key.clone(), self.all.len());
         self.backlog.push(home);
         let lease = Lease { part, offset, attempt: 0 };
-        self.all.push(Task { lease, state: State::Waiting, failed_on: BTreeSet::new(), runs_alone: false });
+        self.all.push(Task {
+            key,
+            lease,
+            state: State::Waiting,
+            failed_on: BTreeSet::new(),
+            runs_alone: false,
+        });
     }
 
     pub(super) fn with_key(&self, key: &str) -> Option<Id> {
@@ -64,8 +82,8 @@ impl Tasks {
     }
 
     pub(super) fn of_lease(&self, lease: Lease) -> Option<Id> {
-        let place = |lease: Lease| (lease.part, lease.offset);
-        self.all.binary_search_by_key(&place(lease), |task| place(task.lease)).ok()
+        let part = self.parts.get(&lease.part)?.clone();
+        Some(part.start + self.all[part].binary_search_by_key(&lease.offset, |task| task.lease.offset).ok()?)
     }
 
     /// The only way in which a state changes, so that the lists and the counts follow it.
@@ -91,9 +109,10 @@ impl Tasks {
         let id = self.of_lease(lease)?;
         let task = &mut self.all[id];
         let is_free = match &task.state {
-            State::Waiting | State::Repeated(_) => true,
+            // An earlier leader may have given a failed task its second run.
+            State::Waiting | State::Repeated(_) | State::Failed => true,
             State::Leased(holder) => holder == worker,
-            State::Succeeded | State::Failed => false,
+            State::Succeeded => false,
         };
         if !is_free || lease.attempt < task.lease.attempt {
             return None;
@@ -118,8 +137,14 @@ impl Tasks {
             return;
         }
         task.lease.attempt = attempt.saturating_add(1);
-        let wait = MAX_WAIT.min(FIRST_WAIT.saturating_mul(3_u32.saturating_pow(attempt)));
-        self.set(id, if attempt < self.retries { State::Repeated(now + wait) } else { State::Failed });
+        let retry = self.list.retry_of(attempt);
+        let wait = MAX_WAIT.min(FIRST_WAIT.saturating_mul(3_u32.saturating_pow(retry)));
+        self.set(id, if retry < self.list.retries { State::Repeated(now + wait) } else { State::Failed });
+    }
+
+    /// Whether `--max-fails` is reached.
+    pub(super) fn have_too_many_failed(&self) -> bool {
+        self.list.max_fails.is_some_and(|limit| self.failed as u64 >= limit)
     }
 
     /// The repeats that may run now.

@@ -2,7 +2,7 @@
 
 use super::*;
 use gaggle_worker::journal::{Cause, Failure};
-use gaggle_workflow::pool::Demand;
+use gaggle_workflow::pool::{Demand, MAX_FAILS_REACHED};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -25,7 +25,7 @@ fn loaded(tasks: &str, retries: u32) -> Queue {
         let home = Home { holders: Vec::from_iter(nodes(holders)), reader: None, bytes: 4_000_000 };
         Listed { key: offset.to_string(), offset, home }
     });
-    queue.add_part(listed.collect());
+    queue.add_part(0, listed.collect());
     queue
 }
 
@@ -34,15 +34,23 @@ fn opened(tasks: &str, retries: u32) -> Queue {
     let mut queue = loaded(tasks, retries);
     queue.open();
     queue.review(ready("ab"), Duration::ZERO);
-    nodes("ab").iter().for_each(|node| queue.add_worker(node, node.clone(), BTreeSet::new()));
+    nodes("ab").iter().for_each(|node| queue.add_worker(node, node, node.clone(), BTreeSet::new()));
     queue
 }
 
 /// Reports these attempts, holds nothing else, and returns the next lease.
 fn ask(queue: &mut Queue, worker: &str, ended: &[(Lease, bool)], now: f64) -> Option<Lease> {
-    let ended = ended.iter().map(|&(lease, has_succeeded)| Ended { lease, has_succeeded }).collect();
+    let ended = ended
+        .iter()
+        .map(|&(lease, has_succeeded)| Ended { lease, has_succeeded, lacked_memory: false })
+        .collect();
     queue.hear(&worker.into(), &Ask { ended, ..Ask::default() }, seconds(now));
     queue.lease(&worker.into(), seconds(now)).pop()
+}
+
+fn running(lease: Lease, age: f64) -> Ask {
+    let running = Some(Begun { lease, micros: seconds(age).as_micros() as u64 });
+    Ask { holding: vec![lease], running, ..Ask::default() }
 }
 
 #[test]
@@ -71,6 +79,7 @@ fn a_retry_waits_ever_longer_and_goes_to_another_node() {
     let third = ask(&mut queue, "a", &[], 8.0).expect("it has failed on all nodes");
     assert_eq!((third.attempt, queue.report()), (2, None));
     ask(&mut queue, "a", &[(third, false)], 8.0);
+    queue.review(ready("ab"), seconds(8.0));
     assert_eq!(queue.report().unwrap().error.unwrap(), "1 of 1 tasks failed");
 }
 
@@ -104,7 +113,7 @@ fn short_tasks_get_long_leases_and_few_workers_and_long_ones_a_worker_each() {
     queue.hear(worker, &Ask { finished: 10, finished_micros: 40_000, ..Ask::default() }, Duration::ZERO);
     let holding = queue.lease(worker, Duration::ZERO);
     assert_eq!((holding.len(), queue.review(ready("ab"), Duration::ZERO).workers), (25, 3));
-    let slow = Ask { holding: vec![holding[0]], running_micros: Some(5_000_000), ..Ask::default() };
+    let slow = running(holding[0], 5.0);
     queue.hear(worker, &slow, seconds(5.0));
     assert_eq!(queue.review(ready("ab"), seconds(5.0)).workers, 1000);
     assert_eq!(queue.lease(&"b".into(), seconds(5.0))[0], holding[1], "what was given back comes first");
@@ -123,6 +132,8 @@ fn workers_are_dismissed_when_idle_misplaced_suspended_or_outranked() {
     assert_eq!(is_dismissed(rival(0.0), 1.0), [false, false]);
     assert_eq!(is_dismissed(rival(0.0), 4.0), [true, true]);
     assert_eq!(is_dismissed(rival(600.0), 4.0), [false, true]);
+    let rationed = || Surroundings { has_quota: true, ..ready("ab") };
+    assert_eq!([9.0, 11.0].map(|now| is_dismissed(rationed(), now)[0]), [false, true]);
     assert_eq!(is_dismissed(Surroundings { avoided: nodes("a"), ..ready("ab") }, 0.0), [true, false]);
     assert_eq!(is_dismissed(Surroundings { is_suspended: true, ..ready("ab") }, 0.0), [true, true]);
 }
@@ -133,7 +144,7 @@ fn workers_that_cannot_start_avoid_their_node_and_finally_end_the_run() {
     queue.open();
     for count in 1..=6 {
         assert_eq!(queue.report(), None);
-        queue.add_worker(&"w".into(), "a".into(), BTreeSet::new());
+        queue.add_worker(&"w".into(), "w", "a".into(), BTreeSet::new());
         queue.remove_worker(&"w".into(), Exit::Failed("exec format error".into()), Duration::ZERO);
         assert_eq!(queue.review(ready("ab"), Duration::ZERO).avoided.is_empty(), count == 1);
     }
@@ -150,10 +161,70 @@ fn a_worker_that_was_not_heard_in_time_loses_its_task_to_the_one_that_has_it_now
 }
 
 #[test]
+fn a_new_leader_leaves_a_long_task_to_its_silent_worker_for_half_its_time() {
+    let mut old = opened("-", 0);
+    let lease = ask(&mut old, "a", &[], 0.0).unwrap();
+    old.hear(&"a".into(), &running(lease, 100.0), seconds(100.0));
+    let [recorded] = &old.review(ready("ab"), seconds(100.0)).running[..] else { panic!("one task runs") };
+
+    let mut new = opened("-", 0);
+    new.expect(recorded);
+    assert_eq!(ask(&mut new, "b", &[], 100.0), None);
+    let mut abandoned =
+        |now| new.review(Surroundings { silent: nodes("ab"), ..ready("") }, seconds(now)).abandoned;
+    assert_eq!([100.0, 149.0, 150.0].map(|now| abandoned(now).concat()), ["b", "b", "ab"]);
+    assert_eq!(new.hear(&"a".into(), &running(lease, 150.0), seconds(150.0)), []);
+    assert_eq!(new.review(ready("ab"), seconds(150.0)).running, std::slice::from_ref(recorded));
+}
+
+/// `a` fails three tasks, and `b` has another.
+fn with_three_failures(max_fails: Option<u64>) -> (Queue, Lease) {
+    let mut queue = opened("- - - - -", 0);
+    queue.tasks.list.max_fails = max_fails;
+    let other = ask(&mut queue, "b", &[], 0.0).unwrap();
+    let mut last = ask(&mut queue, "a", &[], 0.0);
+    for _ in 0..3 {
+        last = ask(&mut queue, "a", &[(last.unwrap(), false)], 0.0);
+    }
+    (queue, other)
+}
+
+#[test]
+fn what_a_faulty_node_has_failed_runs_once_more_and_is_not_counted() {
+    let (mut queue, other) = with_three_failures(Some(3));
+    assert_eq!(ask(&mut queue, "b", &[(other, true)], 0.0), None);
+    assert_eq!(queue.report(), None);
+    assert_eq!(queue.review(ready("ab"), seconds(1.0)).avoided, ["a"]);
+    assert!(queue.is_dismissed(&"a".into()));
+    let mut ended = Vec::new();
+    let mut attempts = Vec::new();
+    while let Some(lease) = ask(&mut queue, "b", &ended, 1.0) {
+        ended = vec![(lease, lease.offset != 1)];
+        attempts.push(lease.attempt);
+    }
+    queue.review(ready("ab"), seconds(10.0));
+    assert_eq!(attempts, [1, 1, 1, 0]);
+    assert_eq!(queue.report().unwrap().error.unwrap(), "1 of 5 tasks failed");
+}
+
+#[test]
+fn max_fails_ends_the_run_and_its_running_tasks() {
+    for (limit, is_reached) in [(4, false), (3, true)] {
+        let (mut queue, other) = with_three_failures(Some(limit));
+        queue.review(ready("ab"), seconds(1.0));
+        assert_eq!(
+            queue.report().and_then(|it| it.error).as_deref(),
+            is_reached.then_some(MAX_FAILS_REACHED)
+        );
+        assert_eq!(queue.hear(&"b".into(), &running(other, 1.0), seconds(1.0)) == [other], is_reached);
+    }
+}
+
+#[test]
 fn a_demand_is_committed_only_where_it_changes_the_pool() {
     let demand = |workers, done| Demand { workers, done, ..Demand::default() };
     let is_due = |new, open, age| is_due(&new, &demand(50, 0), open, seconds(age));
-    assert!(!is_due(demand(60, 9), 14, 1.0) && !is_due(demand(40, 9), 14, 1.0));
+    assert!(!is_due(demand(60, 9), 14, 0.5) && !is_due(demand(40, 9), 14, 0.5));
     assert!(
         is_due(demand(60, 0), 50, 0.0) && is_due(demand(13, 0), 14, 0.0) && is_due(demand(50, 9), 14, 2.0)
     );
@@ -201,7 +272,7 @@ impl World {
         self.queue = loaded(&Self::tasks(), RETRIES);
         self.pods
             .iter()
-            .for_each(|(uid, pod)| self.queue.add_worker(uid, pod.node.clone(), pod.avoided.clone()));
+            .for_each(|(uid, pod)| self.queue.add_worker(uid, uid, pod.node.clone(), pod.avoided.clone()));
     }
 
     fn end(&mut self, uid: &Uid, exit: Exit) {
@@ -223,7 +294,7 @@ impl World {
             let mut choice = (0..20).map(|_| Node::from(["a", "b", "c"][self.random.random_range(0..3)]));
             let node = choice.find(|node| !avoided.contains(node)).unwrap_or("a".into());
             let uid = Uid::from(self.random.random::<u64>().to_string());
-            self.queue.add_worker(&uid, node.clone(), avoided.clone());
+            self.queue.add_worker(&uid, &uid, node.clone(), avoided.clone());
             self.pods.insert(uid, Pod { node, avoided, ..Pod::default() });
         }
     }
@@ -263,12 +334,14 @@ impl World {
             }
             6..50 => match pod.ahead.pop() {
                 Some(lease) if lease.offset == POISON => self.end(uid, Exit::Failed("evicted".into())),
-                lease => pod
-                    .finished
-                    .extend(lease.map(|lease| Ended { lease, has_succeeded: !is_bad(lease.offset) })),
+                lease => pod.finished.extend(lease.map(|lease| Ended {
+                    lease,
+                    has_succeeded: !is_bad(lease.offset),
+                    lacked_memory: false,
+                })),
             },
             50..65 => {
-                for Ended { lease, has_succeeded } in &pod.finished {
+                for Ended { lease, has_succeeded, .. } in &pod.finished {
                     let failure = Failure { cause: Cause::Exit(1), attempt: lease.attempt, log: Vec::new() };
                     let end = if *has_succeeded { End::Stored } else { End::Failed(failure) };
                     let record =
@@ -298,12 +371,13 @@ fn every_attempt_is_recorded_once_whatever_is_lost() {
         }
         for task in 0..TASKS {
             let records = world.journal.iter().filter(|(_, record)| record.key == task.to_string()).count();
+            // Bad tasks can make a node suspect, and then get a second run.
             let expected = match task {
-                POISON => 0,
-                _ if is_bad(task) => RETRIES as usize + 1,
-                _ => 1,
+                POISON => vec![0],
+                _ if is_bad(task) => vec![RETRIES as usize + 1, 2 * (RETRIES as usize + 1)],
+                _ => vec![1],
             };
-            assert_eq!(records, expected, "seed {seed}, task {task}");
+            assert!(expected.contains(&records), "seed {seed}, task {task}: {records}");
         }
         assert_eq!(world.queue.report().unwrap().error.unwrap(), "a worker failed: evicted", "seed {seed}");
     }

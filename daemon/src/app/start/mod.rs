@@ -72,7 +72,7 @@ impl Daemon {
         let mut offer = Offer::new(&options, started_ms, api.port);
         offer.labels.extend(storage::labels(|problem| report(Milestone::Problem(problem))));
         let runs_workers = gaggle_agent::can_run_workers(&agent_dir(&options.data_dir));
-        offer.labels.insert(gaggle_worker::NODE_LABEL.into(), runs_workers.to_string());
+        offer.labels.entry(gaggle_worker::NODE_LABEL.into()).or_insert(runs_workers.to_string());
         offer.labels.extend((options.kind == NodeKind::Guest).then(|| (GUEST_LABEL.into(), "true".into())));
         offer
             .labels

@@ -58,6 +58,7 @@ impl Workloads {
             data_port: data_port.clone(),
         };
         let pause = control::pause::PauseState::load(node.clone(), dir.path("pause.json"));
+        let queues = Arc::new(ClusterQueues::start(view, transport, consensus, store.clone())?);
         let dependencies = gaggle_agent::Dependencies {
             view: view.clone(),
             current: derived(consensus.status.clone(), |status| status.current),
@@ -66,7 +67,7 @@ impl Workloads {
             peers: Arc::new(images.clone()),
             tokens: cluster.tokens.clone(),
             storage: Some(mounts.clone()),
-            queues: Some(Arc::new(ClusterQueues::start(view, transport, consensus, store.clone())?)),
+            queues: Some(queues.clone()),
             network: network.network.as_ref().map(gaggle_network::Network::pods),
         };
         let agent = Agent::start(agent_config(setup, api), dependencies);
@@ -85,6 +86,7 @@ impl Workloads {
         let routes = gaggle_storage::routes(store.clone())
             .merge(gaggle_api::argo::artifact_routes(view.clone(), mounts.clone()))
             .merge(control::pause::routes(pause))
+            .merge(control::tasks::routes(queues.reader.clone()))
             .merge(control::totals::routes(view.clone(), pods.clone()));
         let storage = storage::Service::new(store, mounts, pods.clone());
         Ok(Self { network, storage, agent, images, pods, availability, routes })

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 /// Whether the running task is older than those that end at once.
 fn is_long(ask: &Ask) -> bool {
-    ask.running_micros.is_some_and(|micros| micros >= 200_000)
+    ask.running.is_some_and(|running| running.micros >= 200_000)
 }
 
 /// A task that ends once the test creates the file `go` in the submission's directory.
@@ -121,4 +121,17 @@ fn a_task_that_cannot_be_recorded_is_not_reported() {
         Queue::answer(queue, ask)
     });
     assert!(codes(&exits) == [1] && exits[0].stderr.contains("cannot store the journal"), "{exits:?}");
+}
+
+#[test]
+fn a_counted_failure_is_reported_before_the_next_task_begins() {
+    let mut run = Run::new();
+    run.settings.counts_failures = true;
+    run.tasks(&shell_tasks(&["echo a", "exit 1", "echo never"]), |queue, ask| {
+        if ask.ended.iter().any(|ended| !ended.has_succeeded) {
+            queue.open.clear();
+        }
+        queue.answer(ask)
+    });
+    assert_eq!(run.outcomes(), ["a\n", "Exit(1): "]);
 }

@@ -2,6 +2,9 @@
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used)]
 
+#[allow(unreachable_pub)]
+#[path = "../../program/digits.rs"]
+mod digits;
 mod leases;
 mod leftovers;
 mod record;

@@ -27,7 +27,8 @@ fn a_result_keeps_its_bytes_and_facts() {
     for length in [0, 1, 2, 3, 256] {
         let content = Vec::from_iter((0..=255).rev().take(length));
         let entry = encode(writer::End::Packed { suffix: ".txt".into(), content: content.clone() }, b"");
-        assert!(entry.has_succeeded && entry.log.is_empty());
+        assert!(entry.failure.is_none() && entry.log.is_empty());
+        assert_eq!(crate::digits::decode(&crate::digits::encode(&content)).as_ref(), Some(&content));
         assert_eq!(read(&entry).end, End::Packed { suffix: ".txt".into(), content });
     }
     let record = read(&encode(writer::End::Stored, b"said"));
@@ -40,16 +41,11 @@ fn a_result_keeps_its_bytes_and_facts() {
 #[test]
 fn a_failure_keeps_its_cause_and_log() {
     let log = Vec::from_iter((0..=255).cycle().take(5000));
-    for (written, cause) in [
-        (writer::Cause::Exit(3), Cause::Exit(3)),
-        (writer::Cause::Timeout, Cause::Timeout),
-        (writer::Cause::NoOutput, Cause::NoOutput),
-        (writer::Cause::Misplaced, Cause::Misplaced),
-        (writer::Cause::Memory, Cause::Memory),
-        (writer::Cause::Unfinished, Cause::Unfinished),
-    ] {
-        let entry = encode(writer::End::Failed(written), &log);
-        assert!(!entry.has_succeeded);
+    for cause in
+        [Cause::Exit(3), Cause::Timeout, Cause::NoOutput, Cause::Misplaced, Cause::Memory, Cause::Unfinished]
+    {
+        let entry = encode(writer::End::Failed(cause), &log);
+        assert_eq!(entry.failure, Some(cause));
         assert_eq!(read(&entry).end, End::Failed(Failure { cause, attempt: 2, log: log[2000..].into() }));
         assert_eq!(Vec::from_iter(journal::logs(&entry.log)), [("key", 2, log.clone())]);
     }

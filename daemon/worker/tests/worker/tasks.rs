@@ -32,18 +32,27 @@ fn a_private_or_executable_result_keeps_its_mode() {
 }
 
 #[test]
-fn a_task_sees_only_its_own_inputs() {
-    let run = Run::new();
+fn a_task_sees_only_its_own_inputs_and_fails_without_them() {
+    let mut run = Run::new();
+    write(&run.node.at("stored/d/f"), "");
+    run.mounts.push(Mount {
+        source: run.node.at("stored"),
+        target: paths::STORED.into(),
+        is_writable: false,
+    });
     let mut tasks = shell_tasks(&[
         "cd /gaggle/inputs; touch a/.new; cat a/f",
         "cd /gaggle/inputs; find * | sort",
         "readlink /gaggle/inputs/*",
+        "echo ran",
     ]);
     tasks[0].packed = Some(Packed { path: b"/gaggle/inputs/a/f".into(), content: b"text".into() });
     tasks[1].packed = Some(Packed { path: b"/gaggle/inputs/b/c/g".into(), content: Vec::new() });
     tasks[2].stored = vec!["d".into()];
+    tasks[3].stored = vec!["evicted".into()];
     assert_eq!(codes(&run.tasks(&tasks, Queue::answer)), [0]);
-    assert_eq!(run.outcomes(), ["text", "b\nb/c\nb/c/g\n", "/gaggle/stored/d\n"]);
+    let gone = "Exit(1): its input was removed from the volume to make room; repeat the command\n";
+    assert_eq!(run.outcomes(), ["text", "b\nb/c\nb/c/g\n", "/gaggle/stored/d\n", gone]);
 }
 
 #[test]
@@ -84,8 +93,10 @@ fn logs_are_shown_at_once_and_their_end_is_kept() {
     let run = Run::new();
     let exits =
         run.lines(&["echo quiet", "printf careful > /dev/stderr", "exit 2", "seq 500000 >&2", "touch x"]);
-    assert!(exits[0].stdout.starts_with("== 1\ncareful\n== 1: 0\n== 2: 2\n== 3\n1\n2\n"));
-    assert!(exits[0].stdout.ends_with("\n500000\n== 3: 0\n== 4\nnew file: ./x\n== 4: misplaced\n"));
+    assert!(exits[0].stdout.starts_with("1: careful\n2: FAILED: Error (exit code 2)\n3: 1\n3: 2\n"));
+    assert!(
+        exits[0].stdout.contains("\n3: 500000\n4: new file: ./x\n4: FAILED: the command printed nothing")
+    );
     let file = run.file(paths::LOGS);
     let logs = Vec::from_iter(journal::logs(&file));
     assert_eq!(logs[..2], [("1", 0, b"careful".into()), ("2", 0, Vec::new())]);

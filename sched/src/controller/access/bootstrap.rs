@@ -253,7 +253,10 @@ static ROLES: &[Role] = &[
     Role {
         name: "gaggle:workflows-view",
         part_of: &["view"],
-        rules: Some(&[allow(READ, "argoproj.io", &["cronworkflows", "workflows", "workflowtemplates"])]),
+        rules: Some(&[
+            allow(READ, "argoproj.io", &["cronworkflows", "workflows", "workflowtemplates"]),
+            allow(&["get"], "argoproj.io", &["workflows/tasks"]),
+        ]),
     },
     Role {
         name: "gaggle:workflows-edit",

@@ -3,7 +3,7 @@
 use super::variables::Scope;
 use super::{Outcome, Pass};
 use crate::limits::{MAX_DEPTH, MAX_VALUE_BYTES};
-use crate::pool::QUEUE;
+use crate::pool::{self, QUEUE};
 use crate::record::{Kind, Node, Phase, Values};
 use crate::spec::{Metric, Template};
 use std::sync::Arc;
@@ -94,7 +94,7 @@ impl Pass<'_> {
         }
         match node.kind {
             _ if !node.admitted => Ok(()),
-            Kind::Steps if node.path.is_empty() && template.annotations.contains_key(QUEUE) => {
+            Kind::Steps if node.path == pool::PATH && template.annotations.contains_key(QUEUE) => {
                 self.advance_pool(node, template)
             }
             Kind::Steps => self.advance_steps(node, template),

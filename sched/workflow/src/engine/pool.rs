@@ -12,6 +12,7 @@ use std::sync::Arc;
 const MAX_UNBOUND: usize = 8;
 /// A worker that has not exited this long after the report is frozen or cut off.
 const EXIT_WITHIN: Millis = 5_000;
+const NOT_NEEDED: &str = "no task was left for it";
 
 impl Pass<'_> {
     pub(super) fn advance_pool(&mut self, node: &mut Node, template: &Template) -> Outcome {
@@ -22,7 +23,10 @@ impl Pass<'_> {
         for path in &workers.open {
             let Some(worker) = self.node(path).map(|worker| self.advance(worker)) else { continue };
             if !worker.phase.is_finished() {
-                open.push(worker);
+                match worker.pod.as_ref().is_some_and(|pod| workers.demand.abandoned.contains(pod)) {
+                    true => self.dismiss(worker, "its node does not answer"),
+                    false => open.push(worker),
+                }
             } else if halt.is_none() && worker.phase.is_failure() && worker.pod.is_none() {
                 // Its pod was refused, and so would the next one be.
                 return Err(worker.message.clone().unwrap_or_default());
@@ -32,7 +36,7 @@ impl Pass<'_> {
             let reported = *workers.reported.get_or_insert(self.now);
             let is_late = self.is_due(reported + EXIT_WITHIN);
             for worker in open.extract_if(.., |worker| is_late || worker.phase == Phase::Pending) {
-                self.dismiss(worker);
+                self.dismiss(worker, NOT_NEEDED);
             }
         } else if halt.is_none() {
             self.resize_pool(node, step, &mut workers, &mut open)?;
@@ -63,7 +67,7 @@ impl Pass<'_> {
         while open.len() > workers.demand.workers
             && let Some(index) = open.iter().rposition(is_unbound)
         {
-            self.dismiss(open.remove(index));
+            self.dismiss(open.remove(index), NOT_NEEDED);
         }
         let room = MAX_UNBOUND.saturating_sub(open.iter().filter(|worker| is_unbound(worker)).count());
         let wanted = workers.demand.workers.min(open.len() + room);
@@ -89,10 +93,10 @@ impl Pass<'_> {
     }
 
     /// Its pod is deleted, since no node names it.
-    fn dismiss(&mut self, mut worker: Arc<Node>) {
+    fn dismiss(&mut self, mut worker: Arc<Node>, why: &str) {
         let draft = Arc::make_mut(&mut worker);
         draft.pod = None;
-        self.end(draft, Phase::Omitted, Some("no task was left for it".into()));
+        self.end(draft, Phase::Omitted, Some(why.into()));
         self.save(worker);
     }
 }

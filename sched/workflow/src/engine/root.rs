@@ -7,6 +7,7 @@ use super::{Outcome, Pass};
 use crate::ApiRules;
 use crate::expr::print;
 use crate::names::{self, CLAIMS};
+use crate::pool;
 use crate::record::{Node, Phase, Records, Run, Values, compact};
 use crate::spec::{Invalid, Program, Source, TemplateId, overlay, text};
 use crate::time::{self, Millis};
@@ -101,7 +102,8 @@ impl Pass<'_> {
         {
             let exit =
                 self.node(".onExit").filter(|exit| exit.phase.is_failure() && !root.phase.is_failure());
-            let decisive = exit.unwrap_or(root);
+            let pool = self.node(pool::PATH).filter(|pool| pool.workers.is_some() && pool.phase.is_failure());
+            let decisive = exit.or(pool).unwrap_or(root);
             match self.run.aborted.clone() {
                 Some(why) => self.conclude(Phase::Error, Some(why)),
                 None => self.conclude(decisive.phase, decisive.message.clone()),

@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 fn started() -> Cluster {
     let spec = "templates:
-- {name: main, annotations: {gaggle.dev/queue: '{}'}, steps: [[{name: worker, template: worker}]]}
+- {name: main, steps: [[{name: tasks, template: tasks}]]}
+- {name: tasks, annotations: {gaggle.dev/queue: '{}'}, steps: [[{name: worker, template: worker}]]}
 - {name: worker, metadata: {annotations: {gaggle.dev/avoid-nodes: ''}}, container: {image: i, args: [work]}}";
     let mut cluster = Cluster::with([workflow(spec)]);
     settle(&mut cluster);
@@ -100,4 +101,16 @@ fn a_stop_ends_a_pool_without_its_queue() {
     settle(&mut cluster);
     assert_eq!(status(&cluster)["message"], "Stopped with strategy 'Terminate'");
     assert!(Pool::of(&cluster.store, &key("w")).is_none());
+}
+
+#[test]
+fn an_abandoned_worker_is_deleted_and_replaced() {
+    let mut cluster = started();
+    tell(&mut cluster, workers(2), None);
+    set_phase(&mut cluster, 2, "Running");
+    let silent = cluster.open_pods()[0].0.clone();
+    tell(&mut cluster, Demand { abandoned: vec![silent.name.clone()], ..workers(2) }, None);
+    assert!(cluster.store.get(&silent).is_none_or(|pod| pod.is_terminating()));
+    let pods = Pool::of(&cluster.store, &key("w")).unwrap().pods;
+    assert!(pods.len() == 2 && !pods.contains(&silent), "{pods:?}");
 }

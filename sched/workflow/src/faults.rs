@@ -3,8 +3,6 @@
 //! A node is a suspect if it fails far more often than the nodes that work. Bad inputs can make it so, since a failure frees
 //! its place for the next input at once. So its failed tasks only run once more, elsewhere, which may clear it.
 
-use super::state::State;
-use gaggle_workflow::record::Phase;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 /// Fewer failures say nothing about a node.
@@ -12,8 +10,9 @@ const MIN_FAILURES: usize = 3;
 /// How many times the others' rate of failures a suspect has.
 const RATE_FACTOR: usize = 4;
 
+/// What the attempts of a run say about its nodes.
 #[derive(Default)]
-pub(crate) struct Nodes {
+pub struct Nodes {
     /// The nodes on which each task has failed, by key.
     failed_on: HashMap<String, BTreeSet<String>>,
     finished: HashSet<String>,
@@ -38,19 +37,39 @@ struct Tally {
 }
 
 impl Nodes {
-    /// Takes in the end of an attempt. Repeating one changes nothing.
-    pub(crate) fn note(&mut self, key: &str, state: &State) {
-        let Some(node) = state.node.clone().filter(|node| !node.is_empty()) else { return };
-        if state.has_failed() {
-            self.failed_on.entry(key.into()).or_default().insert(node);
-            self.retried.extend((state.attempt > 0).then(|| key.into()));
-        } else if state.phase == Phase::Succeeded && self.finished.insert(key.into()) {
-            *self.finished_by.entry(node).or_default() += 1;
+    /// Takes in a failed attempt, counted from 0. Repeating one changes nothing.
+    pub fn note_failure(&mut self, key: &str, node: &str, attempt: u32) {
+        self.failed_on.entry(key.into()).or_default().insert(node.into());
+        self.retried.extend((attempt > 0).then(|| key.into()));
+    }
+
+    /// Repeating one changes nothing.
+    pub fn note_success(&mut self, key: &str, node: &str) {
+        if self.finished.insert(key.into()) {
+            *self.finished_by.entry(node.into()).or_default() += 1;
         }
     }
 
+    /// Takes in that a task has had its further run, which ended on the node `last`. Returns the node that it left.
+    pub fn note_move(&mut self, key: &str, last: &str) -> Option<String> {
+        let nodes = self.failed_on.get(key)?.iter();
+        let node = nodes.min_by_key(|node| (*node == last, !self.suspects.contains_key(*node)))?.clone();
+        self.leave(key, &node);
+        Some(node)
+    }
+
+    fn leave(&mut self, key: &str, node: &str) {
+        self.moved.insert(key.into(), node.into());
+        self.left.insert(node.into());
+    }
+
+    /// The number of tasks that have failed. The time that [`Self::judge`] takes grows with it.
+    pub fn failed_tasks(&self) -> usize {
+        self.failed_on.len()
+    }
+
     /// Finds the suspects.
-    pub(crate) fn judge(&mut self) {
+    pub fn judge(&mut self) {
         let tallies = self.tallies();
         let is_suspect = |name: &str, own: &Tally| {
             let working =
@@ -84,7 +103,7 @@ impl Nodes {
     }
 
     /// The suspects that get no more tasks. One that has finished some keeps its place until others finish what it failed.
-    pub(crate) fn avoided(&self) -> BTreeSet<String> {
+    pub fn avoided(&self) -> BTreeSet<String> {
         let avoided = self.suspects.iter().filter(|(name, tally)| {
             tally.finished == 0 || tally.recovered >= MIN_FAILURES || self.left.contains(*name)
         });
@@ -93,7 +112,7 @@ impl Nodes {
 
     /// The node because of which a failed task gets its further run: a suspect, or the one that had all its retries, as
     /// happens in a Job.
-    pub(crate) fn blamed_for(&self, key: &str) -> Option<&String> {
+    pub fn blamed_for(&self, key: &str) -> Option<&String> {
         let nodes = self.failed_on.get(key).filter(|_| !self.moved.contains_key(key))?;
         let has_stayed = nodes.len() == 1 && self.retried.contains(key);
         nodes.iter().find(|node| self.suspects.contains_key(*node) || has_stayed && self.has_other_than(node))
@@ -104,25 +123,24 @@ impl Nodes {
     }
 
     /// The node that only this task avoids.
-    pub(crate) fn avoided_by(&self, key: &str) -> Option<&String> {
+    pub fn avoided_by(&self, key: &str) -> Option<&String> {
         self.moved.get(key).filter(|node| !self.suspects.contains_key(*node) && self.has_other_than(node))
     }
 
     /// As [`Self::blamed_for`], and uses that run up.
-    pub(crate) fn move_task(&mut self, key: &str) -> Option<String> {
+    pub fn move_task(&mut self, key: &str) -> Option<String> {
         let node = self.blamed_for(key)?.clone();
-        self.moved.insert(key.into(), node.clone());
-        self.left.insert(node.clone());
+        self.leave(key, &node);
         Some(node)
     }
 
     /// The suspects, each with the number of its failed tasks that have succeeded since.
-    pub(crate) fn suspects(&self) -> impl Iterator<Item = (&String, usize)> {
+    pub fn suspects(&self) -> impl Iterator<Item = (&String, usize)> {
         self.suspects.iter().map(|(name, tally)| (name, tally.recovered))
     }
 
     /// The only node on which all these tasks have failed, if others have finished tasks.
-    pub(crate) fn only_failing(&self, keys: &[&str]) -> Option<&String> {
+    pub fn only_failing(&self, keys: &[&str]) -> Option<&String> {
         let nodes: Option<Vec<_>> = keys.iter().map(|key| self.failed_on.get(*key)).collect();
         let mut nodes = nodes?.into_iter().flatten();
         let first = nodes.next()?;
@@ -139,9 +157,12 @@ mod tests {
     fn after(attempts: &str) -> Nodes {
         let mut nodes = Nodes::default();
         for word in attempts.split(' ') {
-            let phase = if &word[1..2] == "+" { Phase::Succeeded } else { Phase::Failed };
-            let state = State { phase, node: Some(word[..1].into()), ..State::default() };
-            word[2..].chars().for_each(|key| nodes.note(&key.to_string(), &state));
+            for key in word[2..].chars().map(String::from) {
+                match &word[1..2] {
+                    "+" => nodes.note_success(&key, &word[..1]),
+                    _ => nodes.note_failure(&key, &word[..1], 0),
+                }
+            }
         }
         nodes.judge();
         nodes
