@@ -6,6 +6,8 @@ use crate::follow;
 use crate::json::{items, text};
 use crate::query::{Query, check_name};
 use anyhow::{Context, Result};
+use gaggle_workflow::overview::Overview;
+use gaggle_workflow::pool::{QUEUE, Running, TaskList};
 use gaggle_workflow::submit::{collection, plural};
 use serde_json::Value;
 use std::time::Duration;
@@ -21,6 +23,12 @@ pub const POLL: Duration = Duration::from_millis(250);
 /// Whether the workflow has reached a final phase.
 pub fn is_finished(workflow: &Value) -> bool {
     matches!(text(&workflow["status"]["phase"]), "Succeeded" | "Failed" | "Error")
+}
+
+/// Set if a queue gives the workflow's tasks to workers, as in a run of `gaggle map`.
+pub fn task_list(workflow: &Value) -> Option<TaskList> {
+    let mut templates = items(&workflow["spec"]["templates"]).iter();
+    serde_json::from_str(templates.find_map(|template| template["annotations"][QUEUE].as_str())?).ok()
 }
 
 /// A connection and a namespace.
@@ -75,6 +83,20 @@ impl Client {
             .get(&format!("{}?includeObject=Object", self.path(WORKFLOWS, name)?), TABLE)
             .await?;
         Ok(table["rows"][0]["object"].clone())
+    }
+
+    /// The tasks of a workflow that has a [`task_list`], or only the one of this name.
+    pub async fn tasks(&self, workflow: &str, name: Option<&str>) -> Result<Overview> {
+        let path = Query::default()
+            .with_some("name", name)
+            .on(&format!("{}/tasks", self.path(WORKFLOWS, workflow)?));
+        Ok(serde_json::from_value(self.connection.get(&path, JSON).await?)?)
+    }
+
+    /// Those that have been running for a while. It costs the node far less than [`Self::tasks`].
+    pub async fn running(&self, workflow: &str) -> Result<Vec<Running>> {
+        let path = format!("{}/tasks/running", self.path(WORKFLOWS, workflow)?);
+        Ok(serde_json::from_value(self.connection.get(&path, JSON).await?)?)
     }
 
     /// Objects without their nodes, the newest first.

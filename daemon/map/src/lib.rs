@@ -1,11 +1,11 @@
-//! `gaggle map`: one container per file or parameter value. The client uploads, submits a Workflow (on Kubernetes, a Job) and
+//! `gaggle map`: one task per file or parameter value. The client uploads, submits a Workflow (on Kubernetes, a Job) and
 //! downloads. All state is in a volume, under hashes of what each result depends on.
 //!
 //! A module imports only those below it in this table.
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `cli` | Turns the command line into a `Spec`, and chooses the store and the runner. Also the leader's round over all volumes |
+//! | `cli` | Turns the command line into a `Spec`, and chooses the store and the runner. Also fetches a run by its name, and has the leader's round over all volumes |
 //! | `session` | Carries out one run |
 //! | `report` | The summary, and the only code that prints |
 //! | `runner` | Installs packages; submits, follows and stops Workflows or Jobs |
@@ -35,6 +35,7 @@ mod spec;
 mod store;
 
 pub use cli::args::MapArgs;
+pub use cli::fetch::{Fetched, fetch};
 pub use cli::janitor::{Janitor, KEEP_RESULTS, Tended};
 pub use cli::run::run;
 pub use cli::runs::Runs;

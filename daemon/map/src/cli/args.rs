@@ -24,7 +24,7 @@ const FAILURES: &str = "Trying out, and failures";
 const RUN: &str = "The run and its results";
 const CLUSTER: &str = "Cluster and storage";
 
-/// Run a command on each of many files or parameter values, one container for each
+/// Run a command on each of many files or parameter values, each in a clean container
 ///
 /// Uploads the files, runs them across the cluster and downloads the results. Run again, it does
 /// only the tasks that failed, or whose file, image or command changed.
@@ -123,11 +123,11 @@ pub struct MapArgs {
     /// Use only nodes with this label, or with LABEL!=VALUE only the others (may be repeated)
     #[arg(help_heading = RESOURCES, long, value_name = "LABEL=VALUE", value_parser = values::label)]
     on: Vec<values::Label>,
-    /// The most containers at a time [default: as many as fit; on Kubernetes, at most 100]
+    /// The most tasks at a time [default: as many as fit; on Kubernetes, at most 100]
     #[arg(help_heading = RESOURCES, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     parallel: Option<u32>,
-    /// Run many tasks one after another in each container; much faster for short tasks. N counts only on Kubernetes
-    #[arg(help_heading = RESOURCES, long, value_name = "N|auto", conflicts_with = "dry_run", value_parser = values::batch_size)]
+    /// On Kubernetes: run N tasks one after another in each container, which is much faster for short tasks
+    #[arg(help_heading = RESOURCES, long, value_name = "N|auto", value_parser = values::batch_size)]
     batch: Option<BatchSize>,
     /// In a batch on Kubernetes, remove what each task adds to the working directory
     #[arg(help_heading = RESOURCES, long)]
@@ -151,7 +151,7 @@ pub struct MapArgs {
     #[arg(help_heading = FAILURES, long)]
     allow_oom_kills: bool,
     /// Stop the run once this many tasks have failed
-    #[arg(help_heading = FAILURES, long, value_name = "N", conflicts_with = "detach", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(help_heading = FAILURES, long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     max_fails: Option<u32>,
     /// Run all tasks again, even those that are up to date
     #[arg(help_heading = RUN, long)]
@@ -171,7 +171,7 @@ pub struct MapArgs {
     /// Return once the tasks are submitted. Repeat the command without this flag for the results
     #[arg(help_heading = RUN, long)]
     detach: bool,
-    /// Print the Argo Workflow for all the tasks, and change nothing
+    /// Print an Argo Workflow with a pod for each task, and change nothing
     #[arg(help_heading = RUN, long, conflicts_with = "detach")]
     dry_run: bool,
     /// The shared volume that keeps inputs and results; created if missing. On Kubernetes, a claim

@@ -12,7 +12,7 @@ use crate::spec::Spec;
 use gaggle_base::platform::to_bytes;
 use gaggle_client_base::duration::whole_seconds;
 use gaggle_worker::journal::Cause;
-use gaggle_worker::paths;
+use gaggle_worker::{paths, settings};
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::LazyLock;
@@ -30,7 +30,7 @@ pub(crate) const BATCH_DIRECTORY: &str = paths::SUBMISSION;
 /// Where a batch has the uploaded inputs.
 pub(crate) const STORED_DIRECTORY: &str = paths::STORED;
 /// Where the reduce step unpacks the results that batches have packed.
-pub(crate) const PACKED_DIRECTORY: &str = "/gaggle/packed";
+pub(crate) const PACKED_DIRECTORY: &str = paths::PACKED;
 /// What answers the client in the helper pod.
 pub(crate) const SERVE: &str = include_str!("shell/serve.sh");
 
@@ -158,11 +158,19 @@ pub(crate) fn reduce_arguments(spec: &Spec, plan: &Plan, reduce: &Reduce) -> Vec
     let file = |name: &str| format!("/gaggle/{INPUTS}/{}/{name}", reduce.list);
     let output = output(REDUCED);
     let mut line = inline("reduce", &[("list", &file(LIST)), ("line", &reduce_line(plan, &output))]);
-    if reduce.packed().next().is_some() {
-        line = inline("unpack", &[("script", &file(UNPACK)), ("reduce", &line)]);
+    let earlier = reduce.packed().next().map(|_| format!("sh {}", file(UNPACK)));
+    let own = Some(reduce.queued.len()).filter(|count| *count > 0);
+    let own = own.map(|count| format!("{} {} {count}", worker_program(), settings::UNPACK));
+    for command in earlier.into_iter().chain(own) {
+        line = inline("unpack", &[("command", &command), ("reduce", &line)]);
     }
     let words = pipes::guard(&["sh".into(), "-c".into(), line]);
     arguments(spec, plan, Step::Reduce, &output, words.iter().map(|word| escape(word.as_bytes())).collect())
+}
+
+/// Its path in a container.
+pub(crate) fn worker_program() -> String {
+    format!("{}/{}", paths::NODE, paths::PROGRAM)
 }
 
 /// The user's line after what its placeholders need, for a shell whose arguments are all results.
@@ -196,6 +204,7 @@ fn reduce_line(plan: &Plan, output: &str) -> String {
 pub(crate) fn result_patterns(reduce: &Reduce) -> String {
     let patterns = reduce.parts.iter().map(|(key, depth)| {
         let directory = match reduce.elsewhere.get(key) {
+            None if reduce.queued.contains(key) => format!("{PACKED_DIRECTORY}/{key}/{OUTPUT}"),
             None => format!("/gaggle/{TASKS}/{key}/{OUTPUT}"),
             Some(stored) if stored.packed.is_some() => format!("{PACKED_DIRECTORY}/{key}/{OUTPUT}"),
             Some(stored) => format!("/gaggle/{}", stored.as_input()),

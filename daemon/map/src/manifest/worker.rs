@@ -1,4 +1,4 @@
-//! The workers of a Workflow: their pod, and the task list that they read.
+//! The workers of a Workflow: their pod, the task list that they read, and the roster of their run.
 //!
 //! Small inputs travel in the list and small results in a journal, so they cost no files of their own. A task sees the same paths as
 //! in a pod of its own, since its result may depend on them.
@@ -6,22 +6,25 @@
 use super::pod::Parts;
 use super::{script, variables};
 use crate::plan::layout::INPUTS;
-use crate::plan::{Plan, Step, Task};
+use crate::plan::{Plan, Results, Step, Stored, Task, Work};
 use crate::spec::Spec;
+use gaggle_base::listing::escape;
 use gaggle_base::platform::to_bytes;
 use gaggle_client_base::duration::whole_seconds;
 use gaggle_sched::scheduler::unescape;
+use gaggle_worker::WORKER;
 use gaggle_worker::list::{self, Packed, Place};
+use gaggle_worker::roster::{Earlier, Member};
 use gaggle_worker::settings::{SUBMISSION_VARIABLE, Settings};
 use gaggle_worker::wire::Wire;
-use gaggle_worker::{WORKER, paths};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 /// A worker of the Workflow `owner`.
 pub(super) fn pod(spec: &Spec, plan: &Plan, owner: &str) -> Parts {
     let settings = Settings {
         timeout_seconds: spec.policy.timeout.map(whole_seconds),
         allows_oom_kills: spec.policy.allows_oom_kills,
+        counts_failures: spec.policy.max_fails.is_some(),
         limits_threads: spec.resources.limits_threads,
         has_includes: plan.files.includes.is_some(),
         has_variables: variables::script(&spec.program).is_some(),
@@ -34,7 +37,7 @@ pub(super) fn pod(spec: &Spec, plan: &Plan, owner: &str) -> Parts {
     pod.annotations.insert(WORKER.into(), "true".into());
     pod.set(SUBMISSION_VARIABLE, owner);
     variables::public(&spec.program).for_each(|(name, value)| pod.set(name, &literal(value)));
-    pod.container.command = Some(vec![format!("{}/{}", paths::NODE, paths::PROGRAM)]);
+    pod.container.command = Some(vec![script::worker_program()]);
     pod.container.args = Some(vec![literal(&settings.encode())]);
     pod
 }
@@ -77,4 +80,35 @@ fn first_input(spec: &Spec, plan: &Plan, task: &Task) -> Option<Place> {
         true => Place { claim: String::new(), path },
         false => Place { claim: spec.volume.clone(), path: [INPUTS.as_bytes(), &path].join(&b'/') },
     })
+}
+
+/// The [roster](gaggle_worker::roster) of a submission.
+pub(crate) fn roster(results: &Results<'_>, work: &Work<'_>) -> Vec<u8> {
+    let listed: HashSet<_> = work.groups.iter().flatten().map(|task| &task.key).collect();
+    let mut roster = Vec::new();
+    for task in &results.plan.tasks {
+        let stored = results.of(task);
+        let member = Member {
+            key: stored.map_or(&task.key, |stored| &stored.key).clone(),
+            title: task.item.title(),
+            result: to_bytes(&task.item.result).into(),
+            is_listed: listed.contains(&task.key),
+            may_be_outdated: results.plan.may_change(task),
+            earlier: stored.map(|stored| earlier(results, task, stored)),
+        };
+        member.write(&mut roster);
+    }
+    roster
+}
+
+fn earlier(results: &Results<'_>, task: &Task, stored: &Stored) -> Earlier {
+    let facts = results.facts(stored);
+    let packed = stored.entries.first().filter(|_| stored.packed.is_some());
+    Earlier {
+        workflow: stored.local.is_none().then(|| stored.workflow.clone()),
+        suffix: packed
+            .and_then(|entry| Some(entry.path.strip_prefix(&escape(&to_bytes(&task.name)))?.into())),
+        node: facts.map(|facts| facts.node.clone()),
+        millis: facts.map(|facts| facts.took.as_millis() as u64),
+    }
 }

@@ -1,18 +1,18 @@
 //! The Argo Workflow of a submission.
 
 use super::pod::{self, DATA, KEPT_SECONDS, Parts, RECIPE};
-use super::script::{self, PACKED_DIRECTORY, TASK_DIRECTORY};
+use super::script::{self, BATCH_DIRECTORY, PACKED_DIRECTORY, TASK_DIRECTORY};
 use super::{affinity, worker};
 use crate::plan::layout::{BATCHES, INPUTS, TASKS, WORKER};
-use crate::plan::{Plan, Pods, Step, Task, Work, escape};
+use crate::plan::{Plan, Pods, Reduce, Step, Task, Work, escape};
 use crate::spec::Spec;
 use gaggle_base::platform::to_bytes;
 use gaggle_sched::scheduler::{AVOID_NODES, AWAIT_READS, READS};
 use gaggle_worker::NODE_LABEL;
 use gaggle_workflow::limits::MAX_VALUE_BYTES;
 use gaggle_workflow::names::{API_VERSION, DISPLAY_NAME};
-use gaggle_workflow::pool::{QUEUE, TaskList};
-use k8s_openapi::api::core::v1::{Affinity, Container, Toleration, Volume};
+use gaggle_workflow::pool::{self, QUEUE, TaskList};
+use k8s_openapi::api::core::v1::{Affinity, Container, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -58,7 +58,6 @@ struct Template {
     volumes: Option<Vec<Volume>>,
     affinity: Option<Affinity>,
     node_selector: Option<Strings>,
-    tolerations: Option<[Toleration; 1]>,
     retry_strategy: Option<RetryStrategy>,
 }
 
@@ -97,9 +96,15 @@ impl Workflow {
         let is_queue = work.pods == Pods::Queue;
         let items = if is_queue { Vec::new() } else { items(plan, &work.groups) };
         if is_queue {
-            let template = worker_template(spec, plan, work);
-            steps.push([call(&template, Strings::new())]);
-            templates.push(template);
+            let worker = worker_template(spec, plan, work);
+            let pool = Template {
+                name: pool::STEP,
+                annotations: Some([(QUEUE.into(), json!(task_list(spec, plan, work)).to_string())].into()),
+                steps: Some(vec![[call(&worker, Strings::new())]]),
+                ..Template::default()
+            };
+            steps.push([call(&pool, Strings::new())]);
+            templates.extend([worker, pool]);
         } else if let Some(fields) = items.first() {
             let template = map_template(spec, plan, work, fields);
             let values = fields.keys().map(|name| (name.clone(), format!("{{{{item.{name}}}}}"))).collect();
@@ -107,16 +112,12 @@ impl Workflow {
             templates.push(template);
         }
         if let Some(reduce) = &work.reduce {
-            let pod = task_pod(spec, plan, Step::Reduce, script::reduce_arguments(spec, plan, reduce));
             let values = Strings::from([("key".into(), reduce.key.clone())]);
-            let template = template(spec, work, Step::Reduce, pod, &values);
+            let template = reduce_template(spec, plan, work, reduce, &values);
             steps.push([call(&template, values)]);
             templates.push(template);
         }
-        let annotations =
-            is_queue.then(|| [(QUEUE.into(), json!(task_list(spec, plan, work)).to_string())].into());
-        templates
-            .insert(0, Template { name: "main", annotations, steps: Some(steps), ..Template::default() });
+        templates.insert(0, Template { name: "main", steps: Some(steps), ..Template::default() });
         let mut metadata = pod::labelled(spec, Some(&work.name));
         metadata.namespace.clone_from(&spec.namespace);
         let recipe = is_queue.then(|| (RECIPE.into(), plan.recipe.clone()));
@@ -224,22 +225,43 @@ fn task_pod(spec: &Spec, plan: &Plan, step: Step, arguments: Vec<String>) -> Par
     pod
 }
 
+fn reduce_template(spec: &Spec, plan: &Plan, work: &Work<'_>, reduce: &Reduce, values: &Strings) -> Template {
+    let mut pod = task_pod(spec, plan, Step::Reduce, script::reduce_arguments(spec, plan, reduce));
+    if reduce.queued.is_empty() {
+        return template(spec, work, Step::Reduce, pod, values);
+    }
+    // The worker's program takes the results out of the journals.
+    pod.annotations.insert(gaggle_worker::WORKER.into(), "true".into());
+    pod.mount_data(BATCH_DIRECTORY, &directory(plan, work)).read_only = Some(true);
+    with_worker_program(template(spec, work, Step::Reduce, pod, values))
+}
+
 fn worker_template(spec: &Spec, plan: &Plan, work: &Work<'_>) -> Template {
-    let mut template = template(spec, work, Step::Map, worker::pod(spec, plan, &work.name), &Strings::new());
-    template.node_selector.get_or_insert_default().insert(NODE_LABEL.into(), "true".into());
-    // A pod waits for a silent node according to its run time, but a worker loses only its last tasks.
-    let tolerations = Some([pod::toleration("node.kubernetes.io/unreachable", "NoExecute", Some(0))]);
+    let template = template(spec, work, Step::Map, worker::pod(spec, plan, &work.name), &Strings::new());
     // The queue retries tasks.
-    Template { name: WORKER, tolerations, retry_strategy: None, ..template }
+    Template { name: WORKER, retry_strategy: None, ..with_worker_program(template) }
+}
+
+fn with_worker_program(mut template: Template) -> Template {
+    template.node_selector.get_or_insert_default().insert(NODE_LABEL.into(), "true".into());
+    template
+}
+
+/// That of the submission, in the volume.
+fn directory(plan: &Plan, work: &Work<'_>) -> String {
+    format!("{BATCHES}/{}/{}", plan.recipe, work.name)
 }
 
 fn task_list(spec: &Spec, plan: &Plan, work: &Work<'_>) -> TaskList {
     TaskList {
         claim: spec.volume.clone(),
-        directory: format!("{BATCHES}/{}/{}", plan.recipe, work.name),
+        directory: directory(plan, work),
         parts: work.groups.len() as u32,
-        tasks: work.groups.iter().map(Vec::len).sum::<usize>() as u64,
+        total: plan.tasks.len() as u64,
+        up_to_date: work.placement.done as u64,
         retries: spec.policy.retries.into(),
+        max_fails: work.placement.max_fails.map(|limit| limit as u64),
+        limits_memory: spec.resources.memory.is_some(),
     }
 }
 

@@ -6,11 +6,13 @@ use super::aside::local_copy;
 use super::notes;
 use super::receipts::{Receipt, Receipts};
 use crate::plan::basis::{Basis, Place, REDUCE_NAME, Seen, name_of};
-use crate::plan::{Item, Task};
+use crate::plan::{Found, Item, Stored, Task, entry_of};
 use crate::run::Run;
+use crate::store::Batches;
 use anyhow::Result;
 use gaggle_base::listing::escape;
 use gaggle_client_base::volume::{path_of, printable};
+use gaggle_worker::journal::End;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
@@ -57,7 +59,17 @@ pub(crate) async fn restore_receipts(run: &Run<'_>, record: &Record, receipts: &
     let lost: BTreeMap<_, _> = lost.map(|(name, origin)| (origin.key.as_str(), name)).collect();
     let keys = Vec::from_iter(lost.keys().copied());
     let mut found = Vec::new();
-    for stored in if keys.is_empty() { Vec::new() } else { run.volume.list(&keys).await? } {
+    let mut results = if keys.is_empty() { Vec::new() } else { run.volume.list(&keys).await? };
+    for recipe in BTreeSet::from_iter(lost.values().filter_map(|name| record[*name].recipe.as_ref())) {
+        let take = |Found { workflow, mtime_ns, record }| {
+            if let (Some(name), End::Packed { suffix, content }) = (lost.get(&*record.key), record.end) {
+                let entry = entry_of(format!("{name}{suffix}"), mtime_ns, &content);
+                results.push(Stored::new(&record.key, &workflow, vec![entry]));
+            }
+        };
+        Batches::new(&run.volume, recipe).read_new(take).await?;
+    }
+    for stored in results {
         let name = lost[stored.key.as_str()];
         let depth = path_of(name).iter().count();
         let entries = stored.entries.into_iter().filter(|entry| path_of(&entry.path).iter().count() >= depth);

@@ -128,7 +128,7 @@ impl Summary<'_> {
         }
         for (why, names) in restarts {
             let names = BTreeSet::from_iter(names);
-            let are_batches = names.iter().all(|name| is_container_key(name));
+            let are_batches = names.iter().any(|name| is_container_key(name));
             let what = if are_batches { "unfinished tasks".into() } else { results.plan.count(names.len()) };
             events.note(format!("{what} started again ({why}): {}", some(names.iter()).unwrap_or_default()));
         }

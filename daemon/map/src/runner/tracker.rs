@@ -12,6 +12,7 @@ use crate::plan::{History, Plan, Pods, State, Submission};
 use gaggle_sched::controller::DISRUPTION_TARGET;
 use gaggle_worker::WORKER;
 use gaggle_workflow::names::NODE_NAME;
+use gaggle_workflow::pool::Running;
 use gaggle_workflow::record::Phase;
 use indicatif::ProgressBar;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
@@ -64,6 +65,8 @@ pub(crate) struct Tracker {
     pub upload: Option<ProgressBar>,
     /// By key.
     pub attempts: HashMap<String, Attempt>,
+    /// What each worker has been running for a while, by its pod.
+    pub running: HashMap<String, Running>,
     /// Keys that have succeeded, until the caller takes them.
     pub succeeded: Vec<String>,
     /// The attempts that have ended, until the caller takes them. One may appear more than once.
@@ -94,24 +97,29 @@ impl Followed<'_> {
             failed: count(|stage| *stage == Stage::Failed),
         });
         let running = tracker.attempts.iter().filter_map(|(key, attempt)| match attempt.stage {
+            Stage::Running(_) if is_container_key(key) && self.submission.pods == Pods::Queue => {
+                Some((Timestamp::from_second(tracker.running.get(key)?.since.cast_signed()).ok()?, key))
+            }
             Stage::Running(since) => Some((since, key)),
             _ => None,
         });
         let mut running: Vec<_> = running.collect();
         running.sort();
-        // A worker's age says nothing about its task.
-        running.retain(|_| self.submission.pods != Pods::Queue);
         let ages = running.iter().map(|(since, key)| (self.title(key), now.duration_since(*since).as_secs()));
         let slowest = ages.take(MAX_SLOWEST).filter(|(_, seconds)| *seconds >= SLOW_SECONDS).collect();
         let upload =
             tracker.upload.as_ref().and_then(|bar| Some((bar.position().min(bar.length()?), bar.length()?)));
-        let running = count(|stage| matches!(stage, Stage::Running(_)));
+        // A worker may be idle.
+        let left = counts.total.saturating_sub(counts.done + counts.failed);
+        let running = count(|stage| matches!(stage, Stage::Running(_))).min(left);
         let only_reduces = self.submission.keys.is_empty() && self.submission.reduce.is_some();
         TaskProgress { counts, running, upload, slowest, only_reduces }
     }
 
     /// What users know a pod's key as.
     pub(crate) fn title(&self, key: &str) -> String {
+        let tracker = self.tracker.borrow();
+        let key = tracker.task_of(key);
         match self.plan.task(key) {
             Some(task) => task.item.title(),
             None if is_container_key(key) => key.into(),
@@ -122,6 +130,11 @@ impl Followed<'_> {
 }
 
 impl Tracker {
+    /// The key of the task that a worker is known to run. Any other key stays as it is.
+    fn task_of<'a>(&'a self, key: &'a str) -> &'a str {
+        self.running.get(key).map_or(key, |running| &running.key)
+    }
+
     /// Without states.
     pub(crate) fn history(&self, plan: &Plan) -> History {
         let mut history = History::default();
@@ -181,7 +194,8 @@ impl Tracker {
         let disruption = disruption.or(is_deleted.then_some("the pod was deleted"));
         let has_succeeded = earlier.is_some_and(|earlier| matches!(earlier.stage, Stage::Succeeded(_)));
         if let Some(why) = disruption.filter(|_| !has_succeeded && !node.is_empty()) {
-            self.lost.insert(uid.clone(), (key.into(), format!("on {node}: {why}")));
+            let task = self.task_of(key).into();
+            self.lost.entry(uid.clone()).or_insert((task, format!("on {node}: {why}")));
         }
         self.ended.extend(ending(pod).filter(|_| disruption.is_none()).map(|state| (key.into(), state)));
         let unscheduled = || condition("PodScheduled").and_then(|it| it.message.clone()).unwrap_or_default();
@@ -227,12 +241,12 @@ pub(crate) fn ending(pod: &Pod) -> Option<State> {
 }
 
 fn key_of(pod: &Pod) -> Option<&str> {
-    if annotation(pod, WORKER).is_some() {
-        return pod.metadata.name.as_deref();
-    }
     let mut mounts = pod.spec.as_ref()?.containers.first()?.volume_mounts.iter().flatten();
     let own = mounts.find(|mount| mount.mount_path == TASK_DIRECTORY)?;
-    own.sub_path.as_ref()?.strip_prefix(TASKS)?.strip_prefix('/')
+    match &own.sub_path {
+        Some(directory) => directory.strip_prefix(TASKS)?.strip_prefix('/'),
+        None => annotation(pod, WORKER).and(pod.metadata.name.as_deref()),
+    }
 }
 
 fn annotation<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {

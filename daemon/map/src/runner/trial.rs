@@ -29,6 +29,8 @@ use tokio::time::{sleep, timeout};
 const POD: &str = "image-trial";
 /// Of a trial whose pod is lost.
 const MAX_ATTEMPTS: usize = 3;
+/// What a container says whose image lacks its program.
+const NOT_FOUND: &str = "executable file not found";
 const ENDS_WITHIN: Duration = Duration::from_secs(trial::SECONDS + 30);
 const GONE_WITHIN: Duration = Duration::from_secs(10);
 
@@ -128,6 +130,9 @@ impl<'a> Trials<'a> {
                 137 | 143 => {}
                 code => {
                     let why = end.message.unwrap_or_else(|| format!("exit code {code}"));
+                    if self.api.kind == Kind::Workflow && why.contains(NOT_FOUND) && !needs_shell(spec) {
+                        return Ok(Findings::default());
+                    }
                     let advice = architecture_advice(&why).unwrap_or("Choose an image that has it");
                     bail!("cannot run `sh` in the image {name}: {}\n{advice}", printable(why.trim()));
                 }
@@ -222,6 +227,11 @@ impl<'a> Trials<'a> {
         self.pod.take();
         Ok(())
     }
+}
+
+/// A worker needs none.
+fn needs_shell(Spec { program, sources, .. }: &Spec) -> bool {
+    program.reduce.is_some() || !program.secrets.is_empty() || sources.shell.is_some()
 }
 
 /// Refuses an entrypoint that would spoil the results, unless the user has asked for it.

@@ -97,9 +97,10 @@ impl<'a> Cache<'a> {
             found.retain(|stored| seen.contains(&(stored.key.clone(), stored.workflow.clone())));
         }
         let common = &Common::new();
-        // Only its Workflow knew whether a pod stored all its files. Release 0.2.0 sealed no result that it collected.
+        // Without a journal, only its Workflow knew whether a pod stored all its files. Release 0.2.0 sealed no result that it collected.
         let is_unconfirmed = |stored: &Stored| {
             stored.seal() == Seal::Missing
+                && !self.results.borrow().is_recorded(stored)
                 && matches!(states.get(&stored.workflow), Some(None))
                 && self.run.plan.task(&stored.key).is_none_or(|task| task.key == stored.key)
         };

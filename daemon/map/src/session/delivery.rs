@@ -11,6 +11,7 @@ use crate::runner::tracker::Followed;
 use anyhow::{Result, bail};
 use gaggle_client_base::volume::{Progress, printable};
 use gaggle_client_base::workflow::POLL;
+use std::io;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -87,8 +88,10 @@ impl Deliverer<'_> {
 
     async fn download(&self, deliveries: &[Delivery<'_>]) -> Result<()> {
         let Self { run, cache, directory, receipts, progress } = self;
+        let mut repairs = 0;
         loop {
             match directory.download(run, &cache.results, receipts, deliveries, progress).await {
+                Err(error) if is_removed(&error) && repairs < MAX_REPAIRS => repairs += 1,
                 Err(error) if run.volume.store.has_recovered_from(&error).await => {}
                 outcome => return outcome,
             }
@@ -101,4 +104,9 @@ impl Deliverer<'_> {
         _ = self.cache.read_journals(&mut succeeded).await;
         of.tracker.borrow_mut().succeeded.extend(succeeded);
     }
+}
+
+/// Whether the directory of a file was removed during its download.
+fn is_removed(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::NotFound)
 }

@@ -12,7 +12,7 @@ use super::supervisor::Supervisor;
 use super::upload::Upload;
 use crate::cluster::{reason, unique_name};
 use crate::event::{Activity, Event};
-use crate::manifest::{job, workflow};
+use crate::manifest::{job, worker, workflow};
 use crate::output::{moving, notes, origins};
 use crate::plan::layout::TASK_LIST;
 use crate::plan::sizing::Sizer;
@@ -25,8 +25,9 @@ use crate::runner::interface::{Namespace, Runner};
 use crate::runner::tally::Tally;
 use crate::runner::tracker::{Followed, Tracker};
 use crate::spec::Mode;
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use futures::{TryFutureExt, future};
+use gaggle_client_base::failure::Usage;
 use k8s_openapi::ByteString;
 use k8s_openapi::jiff::Timestamp;
 use std::cell::{Cell, RefCell};
@@ -35,8 +36,10 @@ use std::convert::Infallible;
 use std::ops::ControlFlow;
 use tokio_util::sync::CancellationToken;
 
-/// From this many tasks on, `--batch` is mentioned before they run.
+/// From this many tasks on, `--batch` is mentioned before they run on Kubernetes.
 const MANY_TASKS: usize = 1000;
+const NEEDS_COMMAND: &str =
+    "on this cluster the command enforces --max-fails, so it must keep running; leave out --detach";
 pub(crate) const INTERRUPTED: &str =
     "interrupted; finished tasks are kept, so repeat the command to continue";
 
@@ -265,14 +268,18 @@ impl<'a> Session<'a> {
                 self.check().await?;
             }
             let count = missing.tasks.len();
-            if policy.batch.is_none() && count >= MANY_TASKS && self.history.borrow().states.is_empty() {
+            let division = self.runner.divide(plan, &missing.tasks).await?;
+            let kind = division.kind;
+            let is_first = self.history.borrow().states.is_empty();
+            if (kind, division.pods) == (Kind::Job, Pods::Tasks) && count >= MANY_TASKS && is_first {
                 events.send(Event::Hint(
                     "Each of these tasks gets a container. If they are short, --batch auto is much faster.",
                 ));
             }
-            let division = self.runner.divide(plan, &missing.tasks).await?;
-            let kind = division.kind;
             let mut work = decide::work(name, missing, division, policy);
+            let is_unwatched =
+                policy.mode == Mode::Detach && matches!(work.pods, Pods::Tasks | Pods::Batches);
+            ensure!(!is_unwatched || policy.max_fails.is_none(), Usage(NEEDS_COMMAND.into()));
             let rest = self.upload(kind, &mut work).await?;
             let Some(created) = self.submit(&work).await? else {
                 if self.attach().await?.is_break() {
@@ -308,6 +315,10 @@ impl<'a> Session<'a> {
         }
         if kind == Kind::Job || work.pods.have_journals() {
             batches.write_members(&work.name, &work.members()).await?;
+        }
+        if work.pods == Pods::Queue {
+            let roster = worker::roster(&self.cache.results.borrow(), work);
+            batches.write_roster(&work.name, roster).await?;
         }
         if kind == Kind::Job && work.pods != Pods::Batches {
             let list = batches.root.join(&work.name).join(TASK_LIST);

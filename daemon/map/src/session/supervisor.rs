@@ -2,7 +2,7 @@
 
 use crate::cluster::is_transient;
 use crate::event::Event;
-use crate::plan::{History, LOG_LINES, Lifecycle, Results, State};
+use crate::plan::{History, LOG_LINES, Lifecycle, Pods, Results, State};
 use crate::report::failures;
 use crate::run::Run;
 use crate::runner::interface::{Namespace, Runner};
@@ -32,20 +32,24 @@ pub(super) struct Supervisor<'a, 'p> {
 }
 
 impl Supervisor<'_, '_> {
-    /// Reports progress and the run's first failure, and stops the submission when `--max-fails` is reached.
+    /// Reports progress and the run's first failure, and enforces `--max-fails` unless a queue does.
     pub(super) async fn supervise(&self) -> Result<Infallible> {
         let Run { spec, events, .. } = self.run;
         let submission = self.followed.submission;
         let mut limit = self.history.borrow().failures_left(&spec.policy);
-        limit.take_if(|_| submission.stage != Lifecycle::Running);
+        limit.take_if(|_| submission.stage != Lifecycle::Running || submission.pods == Pods::Queue);
         let mut avoided = self.history.borrow().nodes.avoided();
         let mut exhausted = HashMap::new();
         loop {
             tokio::time::sleep(POLL).await;
             let ended = self.take_ended();
-            let last =
-                ended.iter().filter(|(_, state)| state.has_failed() && state.attempt >= submission.retries);
-            exhausted.extend(last.cloned());
+            for (key, state) in ended.iter().filter(|(_, state)| state.attempt >= submission.retries) {
+                // A queue makes the further attempts itself.
+                match state.has_failed() && state.attempt == submission.retries {
+                    true => exhausted.insert(key.clone(), state.clone()),
+                    false => exhausted.remove(key),
+                };
+            }
             let repeated =
                 exhausted.iter().filter(|(key, state)| self.history.borrow().will_repeat(key, state)).count();
             let mut progress = self.followed.progress(Timestamp::now());
@@ -70,7 +74,13 @@ impl Supervisor<'_, '_> {
         if nodes == *avoided {
             return;
         }
-        match self.runner.avoid(self.followed.submission.name(), &nodes).await {
+        let submission = self.followed.submission;
+        // A queue comes to the same judgement.
+        let steered = match submission.pods {
+            Pods::Queue => Ok(true),
+            _ => self.runner.avoid(submission.name(), &nodes).await,
+        };
+        match steered {
             Err(error) if is_transient(&error) => return,
             Err(error) => events.warn(format!("cannot keep tasks off the nodes that fail: {error:#}")),
             Ok(false) => {}
@@ -91,6 +101,9 @@ impl Supervisor<'_, '_> {
         self.followed.tracker.borrow_mut().ended.extend(own.states.clone());
         self.take_ended();
         let history = &mut *self.history.borrow_mut();
+        if self.followed.submission.pods == Pods::Queue {
+            history.note_moves(self.run.plan, &own, self.followed.submission.retries);
+        }
         history.merge(own);
         history.reopen(self.run.plan);
     }

@@ -15,7 +15,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_client_base::volume::{PARALLEL, Progress, printable, walk};
 use gaggle_worker::paths;
 use indicatif::ProgressBar;
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::convert::Infallible;
 use std::fs;
 use std::ops::Range;
@@ -32,6 +32,8 @@ struct Signal<'a> {
     at: Location,
     /// The indexes of the inputs that no earlier signal has followed.
     inputs: Range<usize>,
+    /// Those of its inputs that one has.
+    shared: Vec<usize>,
     /// Set for a part of the task list, or the script of a batch. The marker of a directory is empty.
     tasks: Option<Vec<&'a Task>>,
 }
@@ -45,7 +47,8 @@ struct Inputs<'a> {
     portions: Vec<Portion>,
     /// The sizes of those that travel in the list or in scripts.
     packed: Vec<u64>,
-    seen: HashSet<PathBuf>,
+    /// The index of each path.
+    seen: HashMap<PathBuf, usize>,
 }
 
 impl<'a> Inputs<'a> {
@@ -56,7 +59,7 @@ impl<'a> Inputs<'a> {
         if work.pods.have_journals() {
             let dir = run.batches.root.join(&work.name);
             let present: HashSet<_> =
-                store.list(&dir, 1).await?.into_iter().map(|entry| entry.path).collect();
+                store.list(&dir, 2).await?.into_iter().map(|entry| entry.path).collect();
             let name = |index, pod: &str| {
                 if work.pods == Pods::Queue { paths::part(index) } else { format!("{pod}{SCRIPT}") }
             };
@@ -64,8 +67,10 @@ impl<'a> Inputs<'a> {
             for (name, pod, tasks) in named.filter(|(name, ..)| !present.contains(name)) {
                 inputs.packed.extend(tasks.iter().filter_map(|task| Some(plan.packed_input(task)?.1.size)));
                 let unpacked = tasks.iter().filter(|task| plan.packed_input(task).is_none());
-                let added = inputs.add(pod, top, unpacked.flat_map(|task| plan.uploads(task)))?;
-                inputs.signals.push(Signal { at: dir.join(name), inputs: added, tasks: Some(tasks) });
+                let places = || unpacked.clone().flat_map(|task| plan.uploads(task));
+                let shared = places().filter_map(|placed| inputs.seen.get(&placed.path).copied()).collect();
+                let added = inputs.add(pod, top, places())?;
+                inputs.signals.push(Signal { at: dir.join(name), inputs: added, shared, tasks: Some(tasks) });
             }
             return Ok(inputs);
         }
@@ -76,6 +81,7 @@ impl<'a> Inputs<'a> {
             inputs.signals.extend(markers.map(|path| Signal {
                 at: top.join(path),
                 inputs: added.clone(),
+                shared: Vec::new(),
                 tasks: None,
             }));
         }
@@ -90,8 +96,10 @@ impl<'a> Inputs<'a> {
         places: impl Iterator<Item = Placed<'p>>,
     ) -> Result<Range<usize>> {
         let first = self.trees.len();
-        for placed in places.filter(|placed| self.seen.insert(placed.path.clone())) {
-            self.trees.push(tree(top, &placed)?);
+        for placed in places {
+            if *self.seen.entry(placed.path.clone()).or_insert(self.trees.len()) == self.trees.len() {
+                self.trees.push(tree(top, &placed)?);
+            }
         }
         self.portions.push(Portion { pod, inputs: first..self.trees.len(), bytes: 0 });
         Ok(first..self.trees.len())
@@ -167,7 +175,15 @@ impl<'a> Upload<'a> {
         }
         let signals =
             stream::iter(signals).map(|signal| unless_given(run, signal, &deferred.0)).buffered(PARALLEL);
-        let signals = signals.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
+        let mut signals: Vec<_> = signals.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
+        // The parts whose inputs are stored come first. Their tasks may have to make room for the others.
+        for signal in signals.iter_mut().filter(|signal| signal.tasks.is_some()) {
+            let mut all = signal.inputs.clone().chain(signal.shared.iter().copied());
+            if all.all(|index| deferred.0.binary_search(&index).is_err()) {
+                signal.inputs = 0..0;
+            }
+        }
+        signals.sort_by_key(|signal| signal.inputs.end);
         Ok(Self { run, deferred, signals, pods: work.pods, progress, pace, has_files })
     }
 
@@ -200,7 +216,7 @@ impl<'a> Upload<'a> {
             anyhow::Ok(())
         };
         // The inputs of the next signals keep the link busy meanwhile.
-        for Signal { at, inputs, tasks } in self.signals {
+        for Signal { at, inputs, tasks, .. } in self.signals {
             send_until(inputs.end).await?;
             let Some(tasks) = tasks else {
                 volume.store.write(&at, Vec::new()).await?;

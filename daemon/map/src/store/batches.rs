@@ -6,7 +6,7 @@ use crate::plan::layout::{BATCHES, JOURNAL, KEYS};
 use crate::plan::{Found, Members};
 use anyhow::{Context, Result};
 use gaggle_base::listing::Entry;
-use gaggle_worker::journal;
+use gaggle_worker::{journal, paths};
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 
@@ -26,6 +26,10 @@ impl<'a> Batches<'a> {
     pub(crate) async fn write_members(&self, workflow: &str, members: &Members) -> Result<()> {
         let lines: String = members.iter().map(|keys| keys.join(" ") + "\n").collect();
         self.store.write(&self.root.join(workflow).join(KEYS), lines.into()).await
+    }
+
+    pub(crate) async fn write_roster(&self, workflow: &str, roster: Vec<u8>) -> Result<()> {
+        self.store.write(&self.root.join(workflow).join(paths::ROSTER), roster).await
     }
 
     pub(crate) async fn members(&self, workflow: &str) -> Result<Members> {

@@ -15,4 +15,4 @@ pub(crate) use interface::{Deferred, Gate, Location, Room, Store, Tree, Trees};
 pub(crate) use shared::SharedVolumes;
 pub use upkeep::{MapVolume, Pruned};
 pub(crate) use upkeep::{PIN_LIFETIME, pin_path};
-pub(crate) use volume::{Volume, contents};
+pub(crate) use volume::{Volume, contents, done_in};

@@ -32,13 +32,7 @@ impl Volume<'_> {
         let marked: HashSet<_> = marked.map(|(key, _)| key.to_owned()).collect();
         entries.retain(|entry| entry.path.split_once('/').is_some_and(|(key, _)| marked.contains(key)));
         self.store.complete(&dir, &mut entries).await?;
-        let mut tasks = BTreeMap::new();
-        for entry in &entries {
-            if let Some((key, path)) = entry.path.split_once('/') {
-                tasks.entry(key).or_insert_with(|| Stored::new(key, "", Vec::new())).add(path, entry);
-            }
-        }
-        Ok(tasks.into_values().filter(Stored::is_done).collect())
+        Ok(done_in(&entries))
     }
 
     pub(crate) async fn get(&self, key: &str) -> Result<Option<Stored>> {
@@ -64,6 +58,17 @@ impl Volume<'_> {
         let entries = self.store.list(&at, 0).await?;
         Ok(contents(self.store, &at, &entries).await?.first() != Some(&file.content))
     }
+}
+
+/// The results in a listing of `tasks`.
+pub(crate) fn done_in(entries: &[Entry]) -> Vec<Stored> {
+    let mut tasks = BTreeMap::new();
+    for entry in entries {
+        if let Some((key, path)) = entry.path.split_once('/') {
+            tasks.entry(key).or_insert_with(|| Stored::new(key, "", Vec::new())).add(path, entry);
+        }
+    }
+    tasks.into_values().filter(Stored::is_done).collect()
 }
 
 /// For each entry that was listed at this path, a hash that changes when the file does, or anything below the directory.

@@ -20,6 +20,7 @@ says() { for words do grep -qF -- "$words" ~/said || return 1; done; }
 is() { cat "$2"; [ "$(cat "$2")" = "$1" ]; }
 soon() { for try in $(seq 200); do if "$@" 2> /dev/null; then return; fi; sleep 0.2; done; "$@"; }
 pods() { gaggle get pods -o name 2> /dev/null | wc -l; }
+attempts() { rm -rf ~/journals; gaggle volume get gaggle-map:batches ~/journals > /dev/null 2>&1; find ~/journals -name '*.journal' -exec grep -H '^>' {} + | sort -u | wc -l; }
 exec 2>&1
 set -ex
 "#;

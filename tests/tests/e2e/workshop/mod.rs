@@ -6,7 +6,7 @@ mod page;
 
 use anyhow::{Result, ensure};
 use gaggle_lab::bench::{Bench, BenchConfig, Desktop, Image, Up, on_bench, with_bench};
-use gaggle_lab::testing::kube::{RECOVERS, SOON, node_of, pod_on};
+use gaggle_lab::testing::kube::{RECOVERS, SOON, pod_on};
 use gaggle_tests::script::{Line, line, play, refused, without};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -172,11 +172,11 @@ fn map_without_the_guests(bench: &Bench, dir: &Path, guests: &[usize], names: &[
         dir.display()
     ))?;
     bench.wait_until(SOON, "guests to be in mid-run", || {
-        let tasks = host.list("pods", "-l workflows.argoproj.io/workflow")?;
-        let has = |phase: &str| {
-            tasks.iter().any(|pod| names.contains(&node_of(pod)) && pod["status"]["phase"] == phase)
-        };
-        ensure!(has("Succeeded") && (has("Running") || has("Pending")), "{}", map.stderr());
+        let tasks = host.gaggle("workflow get @latest")?.ok()?;
+        let is_on_guest =
+            |line: &str| line.split_whitespace().any(|word| names.iter().any(|name| name == word));
+        let has = |state: char| tasks.lines().any(|line| line.contains(state) && is_on_guest(line));
+        ensure!(has('✔') && has('●'), "{tasks}{}", map.stderr());
         Ok(Some(()))
     })?;
     bench.each_of(guests, Desktop::power_cut)?;

@@ -134,4 +134,4 @@ eval "set -- $(gaggle_choose "$@")"
 [ $# != 0 ] || ! echo 'no result matches __placeholder__' >&2 || exit
 
 #= unpack
-sh __script__ || exit; __reduce__
+__command__ || exit; __reduce__

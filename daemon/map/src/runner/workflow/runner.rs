@@ -31,10 +31,13 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::convert::Infallible;
+use std::time::Duration;
 
 /// Requests at a time.
 const PARALLEL: usize = 8;
-const NO_WORKERS: &str = "Each task gets a container in spite of --batch, since a node cannot run workers: it has release \
+const RUNNING_EVERY: Duration = Duration::from_secs(1);
+const NO_WORKERS: &str = "Each task gets a container, which is slower, since a node cannot run workers: it has release \
                           0.4.0, or its data directory is mounted noexec. `gaggle get nodes --show-labels` shows \
                           gaggle.dev/workers=true for the others.";
 
@@ -72,6 +75,17 @@ impl<'a> Workflows<'a> {
             }
         }
         settled
+    }
+
+    /// Tells the tracker which task each worker runs. Without an answer, it knows only their pods.
+    async fn watch_running(&self, followed: Followed<'_>) -> Infallible {
+        loop {
+            tokio::time::sleep(RUNNING_EVERY).await;
+            if let Ok(running) = self.api.client.running(followed.submission.name()).await {
+                followed.tracker.borrow_mut().running =
+                    running.into_iter().map(|it| (it.pod.clone(), it)).collect();
+            }
+        }
     }
 
     /// A leader of release 0.4.0 has no queues, and any node may become the leader.
@@ -158,7 +172,7 @@ impl Runner for Workflows<'_> {
 
     async fn divide<'a>(&self, plan: &Plan, tasks: &[&'a Task]) -> Result<Division<'a>> {
         self.api.require_quorum().await?;
-        if self.api.spec.policy.batch.is_some() && !tasks.is_empty() && self.can_run_workers().await? {
+        if !tasks.is_empty() && self.can_run_workers().await? {
             return Ok(Division {
                 kind: Kind::Workflow,
                 pods: Pods::Queue,
@@ -198,9 +212,14 @@ impl Runner for Workflows<'_> {
             Ok(waiting.map(|state| state.message).min())
         };
         let follower = Follower { api: self.api, followed, label: WORKFLOW };
-        let ended = follower.run(ended, why_no_pod).await?;
+        let ended = tokio::select! {
+            ended = follower.run(ended, why_no_pod) => ended?,
+            never = self.watch_running(followed), if submission.pods == Pods::Queue => match never {},
+        };
         self.used.replace(Some(plan.image.clone()));
         let mut history = tracker.borrow().history(plan);
+        // They would only suggest --batch.
+        history.seconds.clear();
         status::add_end(&mut history, submission, &ended);
         let totals = usage::of_owner(&client.connection, &ended).await.items;
         history.peak_bytes = Some(totals.iter().map(|item| item.total.peak_bytes).max().unwrap_or_default());

@@ -3,9 +3,9 @@
 use crate::manifest::pod::{IN_PLACE, RECIPE, SECRETS};
 use crate::plan::{History, Lifecycle, Pods, State, Submission};
 use gaggle_client_base::json::{items, text};
-use gaggle_client_base::workflow::is_finished;
+use gaggle_client_base::workflow::{is_finished, task_list};
 use gaggle_sched::scheduler::AWAIT_READS;
-use gaggle_workflow::pool::{QUEUE, TaskList};
+use gaggle_workflow::pool::MAX_FAILS_REACHED;
 use gaggle_workflow::record::Phase;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde::Deserialize;
@@ -20,7 +20,7 @@ pub(crate) fn submission(workflow: &Value) -> Submission {
     let reduce = steps.filter(|step| step["withItems"].is_null()).find_map(|step| key_in(&step["arguments"]));
     let template = &spec["templates"][1];
     let recipe = metadata["annotations"][RECIPE].as_str().map(str::to_owned);
-    let list = serde_json::from_str::<TaskList>(text(&spec["templates"][0]["annotations"][QUEUE])).ok();
+    let list = task_list(workflow);
     let name = text(&metadata["name"]).to_owned();
     let uid = text(&metadata["uid"]).into();
     let api_version = text(&workflow["apiVersion"]).into();
@@ -56,18 +56,19 @@ pub(crate) fn submission(workflow: &Value) -> Submission {
 /// tasks that are in no journal.
 pub(crate) fn add_end(history: &mut History, submission: &Submission, ended: &Value) {
     let status = &ended["status"];
-    let whole = (submission.pods == Pods::Queue).then(|| State {
+    let has_too_many_failures = status["message"] == MAX_FAILS_REACHED;
+    let whole = (submission.pods == Pods::Queue && !has_too_many_failures).then(|| State {
         phase: Phase::deserialize(&status["phase"]).unwrap_or_default(),
         message: text(&status["message"]).into(),
         ..State::default()
     });
     let mut states = states(ended);
-    let ends = submission
-        .pod_keys()
-        .map(|key| (key.clone(), states.remove(key).or(whole.clone()).unwrap_or_default()));
-    history.states.extend(ends);
+    for key in submission.pod_keys() {
+        let whole = whole.clone().filter(|_| submission.reduce.as_ref() != Some(key));
+        history.states.insert(key.clone(), states.remove(key).or(whole).unwrap_or_default());
+    }
     let is_cut_off = status["phase"] == "Error" && history.states.values().any(State::was_stopped);
-    if is_cut_off || ended["spec"]["shutdown"].is_string() {
+    if is_cut_off || has_too_many_failures || ended["spec"]["shutdown"].is_string() {
         history.stop = Some(format!("{} ended first ({})", submission.name(), text(&status["message"])));
     }
 }

@@ -307,7 +307,8 @@ impl Runner for Client<'_> {
             assert!(cluster.is_locked, "submitted without the lock");
             let running = cluster.submitted.iter().filter(|it| it.submission.stage != Lifecycle::Finished);
             let mut open = running.flat_map(|it| &it.pods).flat_map(|pod| &pod.commands);
-            let keys = work.members().concat();
+            let mut keys = work.members().concat();
+            keys.extend(submission.reduce.clone());
             assert!(open.all(|other| !keys.contains(&other.key)), "two submissions work on one key");
             cluster.submitted.push(Submitted {
                 submission: submission.clone(),

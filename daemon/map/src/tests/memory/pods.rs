@@ -3,6 +3,7 @@
 use crate::plan::{Kind, Lifecycle, Pods, Submission};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use gaggle_client_base::volume::serve::{NamedFile, attributes_of};
+use gaggle_worker::journal::{self, End};
 use gaggle_worker::{list, paths};
 use gaggle_workflow::record::Phase;
 use rand::Rng;
@@ -152,7 +153,8 @@ impl Cluster {
         } else {
             pod.key.clone()
         };
-        let batch = submission.pods.have_journals().then(|| format!("{directory}/{writer}"));
+        let has_journal = submission.pods.have_journals() && !pod.commands[0].is_reduce;
+        let batch = has_journal.then(|| format!("{directory}/{writer}"));
         let file = if is_queue { paths::part(at as u32) } else { format!("{}.sh", pod.key) };
         let script = batch.as_ref().map(|_| self.read(&format!("{directory}/{file}")));
         let command = &pod.commands[0];
@@ -160,6 +162,7 @@ impl Cluster {
         let others: Vec<_> =
             command.others.iter().map(|path| self.read_in_place(submission.name(), path)).collect();
         let is_any = |state: InPlace| others.iter().chain([&in_place]).flatten().any(|own| *own == state);
+        let is_away = is_any(InPlace::Away);
         let is_absent = |path: &String| {
             path.starts_with("v/") && self.read(path).is_none() && self.below(path).next().is_none()
         };
@@ -168,9 +171,9 @@ impl Cluster {
             // The command that finished an upload leaves out the tasks that are not its own.
             Some(Some(script)) if !script.contains(&command.key) => Some(None),
             None if submission.awaits_inputs && command.reads.iter().any(is_absent) => None,
-            _ if is_any(InPlace::Away) => None,
+            _ if is_away => None,
             _ if is_any(InPlace::Changed) => return pod.phase = Some(Phase::Failed),
-            script => self.output(command, script.flatten(), in_place).map(|output| {
+            script => self.output(command, directory, script.flatten(), in_place).map(|output| {
                 let others = command.others.iter().zip(&others).map(|(path, in_place)| match in_place {
                     Some(InPlace::Read(content)) => content,
                     _ => self.read(path).unwrap_or_else(|| panic!("a task started before {path} was there")),
@@ -178,6 +181,10 @@ impl Cluster {
                 Some(others.chain([&*output]).collect::<String>())
             }),
         };
+        // The worker's program finds that tasks were left out of the list.
+        if output.is_none() && command.is_reduce && is_queue && !is_away {
+            return pod.phase = Some(Phase::Failed);
+        }
         let Some(output) = output else {
             assert!(
                 submission.awaits_inputs || submission.reads_in_place,
@@ -240,13 +247,24 @@ impl Cluster {
         })
     }
 
-    /// What the command writes. `None` if a file that it reads is missing.
-    fn output(&self, command: &Command, batch: Option<&str>, in_place: Option<InPlace>) -> Option<String> {
+    /// What the command writes. `own` is the directory of its submission. `None` if a file that it reads is missing.
+    fn output(
+        &self,
+        command: &Command,
+        own: &str,
+        batch: Option<&str>,
+        in_place: Option<InPlace>,
+    ) -> Option<String> {
         if command.is_reduce {
             let unpack = self.read(&command.input.replace("results.txt", "unpack.sh"));
             let parts = self.read(&command.input)?.split_whitespace().map(|pattern| {
                 let directory = pattern.trim_end_matches(['*', '/']);
-                let inside = directory.replace("/gaggle", "v");
+                let mut inside = directory.replace("/gaggle", "v");
+                match self.unpacked(own, directory) {
+                    Some(End::Packed { content, .. }) => return String::from_utf8(content).ok(),
+                    Some(_) => inside = inside.replacen("packed", "tasks", 1),
+                    None => {}
+                }
                 let stored = self.below(&inside).filter_map(|(path, _)| self.read(path));
                 let content: String =
                     stored.chain(unpack.and_then(|script| printed(script, directory))).collect();
@@ -265,6 +283,17 @@ impl Cluster {
         };
         let serial = format!("{}{}", self.name, self.succeeded.len());
         Some(format!("{} {} {input},{serial}.", command.settings, self.read(&command.script)?))
+    }
+
+    /// What the journals of a submission say of the result that its reduce step expects in this directory.
+    fn unpacked(&self, own: &str, directory: &str) -> Option<End> {
+        let key = directory.strip_prefix(paths::PACKED)?.split('/').nth(1)?;
+        let journals = self.below(own).filter(|(path, _)| path.ends_with(paths::JOURNAL));
+        let entries = journals
+            .filter_map(|(path, _)| self.read(path))
+            .flat_map(|text| journal::entries(text.as_bytes()));
+        let mut ends = entries.filter_map(|(_, record)| record).filter(|it| it.key == key).map(|it| it.end);
+        ends.find(|end| !matches!(end, End::Failed(_)))
     }
 
     fn store(&mut self, command: &Command, submission: &str, output: &str) {

@@ -2,7 +2,7 @@
 
 use super::super::scripts_after;
 use anyhow::Result;
-use gaggle_lab::bench::{Bench, Desktop};
+use gaggle_lab::bench::{Bench, Desktop, Up};
 
 /// `map` is quick to type and lets many tasks run at once. `start` and `interrupt` are for a run in the background.
 pub(crate) const FUNCTIONS: &str = r#"
@@ -22,10 +22,10 @@ says '2 files: 2 done' 'longest time'; never_says Warning entrypoint
 grep '/run1/card$' out/run1/card; grep '/run2/card$' out/run2/card
 [ "$(tail -n1 out/run1/card)" != "$(tail -n1 out/run2/card)" ]
 [ "$(grep -o 'run./card$' out/reduced | sort | xargs)" = 'run1/card run2/card' ]
-echo other > run2/card
+seq 2000 > run2/card
 run() { map -o sealed --volume sealed run2/card -- cat {input}; }
 ok run; gaggle volume put run1/card "sealed:tasks/$(gaggle volume ls -R sealed:tasks | grep -o '[0-9a-f]*/output/card')"
-ok run; says 'was changed in the volume' '1 done'; is other sealed/card
+ok run; says 'was changed in the volume' '1 done'; cmp run2/card sealed/card
 "#;
 
 const WORKING_DIRECTORY: &str = r#"
@@ -80,7 +80,7 @@ ok run 007; says '2 tasks: 2 done' 'workflow mass-scan-'; is '007|1.0' out/seed-
 ok run 007,1e3; says '2 done, 2 up to date'
 is "$(printf '%s\n' '007|1.0' '007|$(a) {{b}} "c"' '1e3|1.0' '1e3|$(a) {{b}} "c"')" out/reduced
 gaggle workflow get @latest > tree; grep 'seed=1e3 x=1.0 ' tree; no grep '.\{140\}' tree
-mkdir -p data/mc data/real; seq 9 > data/mc/a.txt; seq 11 19 > data/real/a.txt
+mkdir -p data/mc data/real; seq 2000 > data/mc/a.txt; seq 11 19 > data/real/a.txt
 printf '\357\273\277input;first;last\r\ndata/mc/a.txt;1;2\r\ndata/mc/a.txt;3;3\r\n' > ranges.csv
 ok map -o ranges --params ranges.csv -- sed -n {first},{last}p {input}; says 'upload: 1 copied'; is 3 ranges/a_first-3_last-3.txt
 gaggle volume create data; gaggle volume put data/ data:
@@ -92,7 +92,7 @@ exits 1 map -o other data:mc -- cat {input}; says 'FAILED data:mc' 'Is a directo
 start -o stored data:mc/a.txt -- sh -c 'sleep 3; cat {input}'; soon says 'workflow map-'
 gaggle volume put values data:mc/a.txt; ends 1; says 'its input changed during the run'
 for n in $(seq 11); do printf "%0100000d\n" $n; done > long
-ok map -o many --param x=@long --reduce 'cat {inputs}' -- echo {x}; says '1 more do not fit' '11 done'; cmp long many/reduced
+ok map -o many --param x=@long --reduce 'cat {inputs}' -- echo {x}; says '11 done'; cmp long many/reduced
 "#;
 
 const CONTROL: &str = r#"
@@ -101,7 +101,7 @@ hang='grep -q 2 {input} && sleep 4321; cat {input}'
 start -o out --cpu 100m --secret key f1 f2 -- sh -c "$hang"
 soon is 1 out/f1; soon says 'slowest: f2'; interrupt
 no lists secrets map-; soon no lists pods 'map-.*\(Running\|Pending\)'
-exits 1 map -o out --timeout 2s f1 f2 -- sh -c "$hang"; says '1 up to date, 1 failed' 'FAILED f2' 'timed out after 2 s'
+exits 1 map -o out --timeout 2s f1 f2 -- sh -c "$hang"; says '1 up to date, 1 failed' 'FAILED f2: timed out'
 exits 1 map -o out --parallel 1 --max-fails 1 --param n=1..9 -- sh -c 'sleep 1; exit {n}'; says '0/9 done' '--max-fails is reached' 'not run;'
 exits 1 map -o out -m 16m f1 -- sh -c 'tail /dev/zero {input}'; says 'peak memory: more than 16Mi'
 random() { map -o random --reduce 'cat {inputs}' "$@" f1 -- sh -c 'head -c8 /dev/urandom | cat - {input} | md5sum'; }
@@ -115,7 +115,7 @@ ok env -u GAGGLE_DATA_DIR KUBECONFIG=$PWD/config gaggle get nodes; says d2
 exits 1 env -u GAGGLE_DATA_DIR KUBECONFIG=$PWD/config gaggle pause; says --kubeconfig
 "#;
 
-/// A task outlasts its terminated workflow, and then a worker its deleted one, because their process 1 is stopped.
+/// A worker outlasts its terminated workflow, and then another its deleted one, because their process 1 is stopped.
 const OUTLASTING: &str = r#"
 hang() { start -o out --cpu 100m --on kubernetes.io/hostname=d1 --param n=4322 "$@" -- sleep {n}; }
 hold() {
@@ -124,7 +124,7 @@ hold() {
     kill -STOP $held; interrupt
 }
 release() { soon says 'a stopped run to end on d1'; sleep 1; never_says 'workflow map-'; kill -CONT $held; }
-hang; hold; hang --batch 1; release
+hang; hold; hang; release
 hold; gaggle delete workflow $name --wait=false
 ok map -o other --param n=1 -- echo {n}; never_says 'a stopped run'
 hang; release; soon says 'workflow map-'; interrupt
@@ -132,23 +132,20 @@ hang; release; soon says 'workflow map-'; interrupt
 
 /// Both commands have found no related workflow by the time that they wait for the lock.
 const AT_ONCE: &str = r#"
-for case in 2: '1:--batch 1 --parallel 1'; do
-    options=${case#*:}
-    kubectl create -f - <<< '{"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "gaggle-map-submit"}}'
-    run() { map -o $1 $options --param n=1,2 -- sh -c "echo $options {n}; head -c8 /dev/urandom" > $1.log 2>&1; }
-    start -o out --param n=7 -- echo {n}; soon says 'waiting for another'; interrupt; lists leases gaggle-map-submit
-    before=$(pods); rm -f ?.log; run a & a=$!; run b & b=$!
-    for log in a.log b.log; do soon grep 'waiting for another' $log; done
-    kubectl delete lease gaggle-map-submit; wait $a; wait $b; cat ?.log
-    [ $(pods) = $((before + ${case%:*})) ]; [ -s a/n-2 ]; diff -r a b; no lists leases gaggle-map-submit
-done
+kubectl create -f - <<< '{"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "gaggle-map-submit"}}'
+run() { map -o $1 --param n=1,2 -- sh -c "echo {n}; head -c8 /dev/urandom" > $1.log 2>&1; }
+start -o out --param n=7 -- echo {n}; soon says 'waiting for another'; interrupt; lists leases gaggle-map-submit
+before=$(attempts); run a & a=$!; run b & b=$!
+for log in a.log b.log; do soon grep 'waiting for another' $log; done
+kubectl delete lease gaggle-map-submit; wait $a; wait $b; cat ?.log
+[ $(attempts) = $((before + 2)) ]; [ -s a/n-2 ]; diff -r a b; no lists leases gaggle-map-submit
 "#;
 
-/// Only d1 ever had the first build under its tag, so d2 must fetch it by its id.
+/// Only d1 ever had the first build under its tag, so d2 must fetch it by its id. Each task uses up its container.
 const REBUILT: &str = r#"
 docker create --name cal busybox
 docker commit -c 'ENV V=old' cal cal:1; docker commit -c 'ENV V=new' cal cal:new
-image=cal:1; line='sleep 3; echo $V {n}'
+image=cal:1; line='sleep 3; touch /etc/group; echo $V {n}'
 kubectl cordon d2
 start -o out --parallel 1 --param n=1..3 -- sh -c "$line"
 soon lists pods 'map-.*Running'; old=$(docker image inspect --format '{{.Id}}' cal:1)
@@ -171,6 +168,12 @@ start --kubeconfig ben $whole --param c=1 -- echo {c}; soon says 'waiting for a 
 gaggle delete pod $(lists pods "$first.*Running" | cut -d' ' -f1); soon says '1 task: 1 done'; ends 0
 gaggle workflow terminate $first $second
 "#;
+
+/// As where a node has release 0.4.0, or cannot run the worker's program.
+pub(crate) fn without_workers(bench: &Bench) -> Result<()> {
+    let all = Vec::from_iter(1..=bench.desktops().len());
+    bench.up_with(&all, &Up::default().arg("--label").arg("gaggle.dev/workers=false")).map(drop)
+}
 
 /// Prepares the node for scripts of `gaggle map`, and returns their first lines.
 pub(crate) fn prelude(node: &Desktop) -> Result<String> {

@@ -10,7 +10,7 @@ use gaggle_lab::testing::kube::SOON;
 /// `gated NAME` waits in a task until `open NAME`. `forge` changes a byte, and keeps the size and the modification time.
 const FUNCTIONS: &str = r#"
 away=(--in-place --on kubernetes.io/hostname=d2)
-gated() { echo "until [ -e /gaggle/inputs/$1 ] || [ -e /gaggle/stored/$1 ]; do sleep 0.2; done"; }
+gated() { echo "until [ -e /gaggle/stored/$1 ]; do sleep 0.2; done"; }
 open() { touch $1; gaggle volume put $1 gaggle-map:inputs/; }
 forge() { touch -r $1 then; printf $2 | dd of=$1 bs=1 seek=$3 conv=notrunc; touch -r then $1; }
 sent() { awk '$1 == "eth0:" { print $10 }' /proc/net/dev; }
@@ -33,9 +33,9 @@ ok run; says '3 done'; never_says upload: Warning; check
 ok gaggle volume ls -R gaggle-map:inputs; never_says huge; no lists events InputNotShared
 ok run; says '3 up to date'
 forge data/small x 5000000
-ok run --batch 2; says '1 done, 2 up to date'; check
+ok run; says '1 done, 2 up to date'; check
 before=$(sent)
-ok run --force --batch 3; says '3 done'; check; [ $(($(sent) - before)) -lt 8000000 ]
+ok run --force; says '3 done'; check; [ $(($(sent) - before)) -lt 8000000 ]
 soon has_no_claim
 exits 2 run --detach; says 'gaggle volume serve'
 gaggle kubeconfig --user val --role view -n default > val
@@ -63,7 +63,7 @@ ok map "${away[@]}" -o out f -- sh -c "$(line one)"; says '1 done'; is "$(md5sum
 # The directory is back when the task ends, so only the mount knows that a read has failed.
 mkdir data; head -c 2MiB /dev/urandom > data/g
 line="$(gated two); cat {input} | md5sum; $(gated three)"
-start "${away[@]}" --batch 1 -o out data/g -- sh -c "$line"; soon says workflow
+start "${away[@]}" -o out data/g -- sh -c "$line"; soon says workflow
 mv data aside; open two; soon lists events '"g": it changed while it was read'; mv aside data; open three
 ends 1; [ ! -e out/g ]
 ok map "${away[@]}" -o out data/g -- sh -c "$line"; says '1 done'; is "$(md5sum < data/g)" out/g
@@ -99,7 +99,7 @@ ok gaggle volume get raw: copy; is two 'copy/sub/b c.txt'
 exits 1 gaggle volume put private raw:; says read-only
 exits 1 gaggle volume serve data/sub raw; says "is served from d1:$PWD/data"
 exits 1 gaggle volume serve data gaggle-map; says 'is not a served one'
-run() { map -o out --batch 2 "$@" 'raw:**/*.txt' -- cat {input}; }
+run() { map -o out "$@" 'raw:**/*.txt' -- cat {input}; }
 ok run --detach; ok run; says '0 failed'; is one out/a.txt; is two 'out/sub/b c.txt'
 forge data/a.txt x 0; ok run; says '1 done, 1 up to date'; is xne out/a.txt
 

@@ -33,12 +33,12 @@ ok run --reduce 'cat {inputs} | grep -ao ".$" | grep [0-9] | sort | xargs > {out
 says '6 files: 6 done, 0 up to date, 0 failed'
 for file in in/?/* in/[!ab]*; do is "${file##*/}"'||{{x}} $(HOME)$$|'"$(cat "$file")" "out/${file#in/}"; done
 is '1 2 3 4 5 6' out/reduced.txt
-before=$(pods)
+before=$(attempts); [ $before = 6 ]
 rm out/a/same.txt; touch in/b/same.txt
-ok run; says '0 done, 6 up to date'; [ -s out/a/same.txt ]; [ $(pods) = $before ]
+ok run; says '0 done, 6 up to date'; [ -s out/a/same.txt ]; [ $(attempts) = $before ]
 echo 7 > in/b/same.txt
-ok run; says '1 done, 5 up to date' 'upload: 1 copied'; grep 7 out/b/same.txt; [ $(pods) = $((before + 1)) ]
-run --dry-run > workflow.yaml; ok gaggle workflow lint workflow.yaml; [ $(pods) = $((before + 1)) ]
+ok run; says '1 done, 5 up to date' 'upload: 1 copied'; grep 7 out/b/same.txt; [ $(attempts) = $((before + 1)) ]
+before=$(pods); run --dry-run > workflow.yaml; ok gaggle workflow lint workflow.yaml; [ $(pods) = $before ]
 "#;
 
 /// A placeholder inside a script; each change runs the one file again. The user has `edit` in one namespace.
@@ -67,12 +67,12 @@ const FAILURES: &str = r#"
 echo bad > 1; echo good > 2; echo lazy > 3
 line='case $(cat {input}) in lazy) exit;; esac; mkdir {output}; cp {input} {output}/copy; seq 100 130; grep good {input}'
 run() { gaggle map --image tool:1 --cpu 100m -o out --reduce 'ls {inputs} | grep -c copy' "$@" 1 2 3 -- sh -ec "$line"; }
-before=$(pods)
+before=$(attempts)
 exits 1 run --parallel 1
 says '1 done, 0 up to date, 2 failed' 'FAILED 1: Error (exit code 1)' '    130' 'FAILED 3' 'wrote nothing' '--reduce was not run'
-[ "$(ls out)" = 2 ]; is good out/2/copy; [ $(pods) = $((before + 3)) ]
+[ "$(ls out)" = 2 ]; is good out/2/copy; [ $(attempts) = $((before + 3)) ]
 echo good too > 3
-exits 1 run --retries 1; says '1 done, 1 up to date, 1 failed' '    130'; [ $(pods) = $((before + 6)) ]
+exits 1 run --retries 1; says '1 done, 1 up to date, 1 failed' '    130'; [ $(attempts) = $((before + 6)) ]
 echo good now > 1
 ok run; says '1 done, 2 up to date, 0 failed'; is 3 out/reduced
 exits 2 gaggle map --image tool:1 -o . 1 -- cat {input}; says 'would overwrite the input'
@@ -83,9 +83,9 @@ exits 1 gaggle map --image tool:1 -o out absent -- cat {input}; says 'cannot rea
 const DETACHED: &str = r#"
 printf 'root://host.invalid//a/x.root\r\nhttps://host.invalid/b/x.root?a=$(b)&c={{d}}\r\n' > list
 run() { gaggle map --image tool:1 --cpu 100m -o out --from-list list "$@" -- sh -c 'sleep 1; echo "$1"' sh {input}; }
-before=$(pods)
+before=$(attempts)
 ok run --detach; [ -z "$(ls out)" ]
-ok run; says '0 failed'; [ $(pods) = $((before + 2)) ]
+ok run; says '0 failed'; [ $(attempts) = $((before + 2)) ]
 is root://host.invalid//a/x.root out/a/x.root; is 'https://host.invalid/b/x.root?a=$(b)&c={{d}}' out/b/x.root
 exits 2 gaggle map --image tool:1 -o out --from-list list -- sh -c 'echo {input}'; says 'an argument of its own'
 "#;

@@ -1,16 +1,19 @@
 //! Runs that get through failures by themselves, and say what became of each task. Kubernetes runs the public scripts too.
 
-use super::cases::run;
+use super::cases::{prelude, run, without_workers};
 use anyhow::Result;
-use gaggle_lab::bench::{Bench, on_cluster};
+use gaggle_lab::bench::{Bench, on_bench, on_cluster};
 use std::time::Duration;
 
-/// Runs a script in two directories, with `$batch` empty and set. It is in the keys, so the two share no result.
 /// `report EXPRESSION` asserts something about the tasks `t` of the report `r`.
+const REPORT: &str = r#"
+report() { python3 -c "import json; r = json.load(open('report.json')); t = r['tasks']; assert $1, r"; }
+"#;
+
+/// Runs a script in two directories, with `$batch` empty and set. It is in the keys, so the two share no result.
 pub(crate) fn with_and_without_batches(script: &str) -> String {
     format!(
-        r#"
-report() {{ python3 -c "import json; r = json.load(open('report.json')); t = r['tasks']; assert $1, r"; }}
+        r#"{REPORT}
 for batch in '' --batch=3; do mkdir run$batch; cd run$batch; batch="$batch -e BATCH=$batch"
 {script}
 cd ..; done
@@ -83,7 +86,7 @@ says '6 done' "started again (after failing on $faulty)" "that other nodes finis
 run --param n=1..8 --on "kubernetes.io/hostname!=$faulty"; ends 0; never_says failure
 "#;
 
-/// First d2 fails all but the task that d1 holds. Then a task has only one node.
+/// With a pod for each task. First d2 fails all but the task that d1 holds. Then a task has only one node.
 const RETRIED: &str = r#"
 nodes() { kubectl get pods -l workflows.argoproj.io/workflow=$(grep -oP '^workflow \K[^:]+' ~/said) -o 'jsonpath={..nodeName}' | xargs -n1 | sort | xargs; }
 cpus=$(kubectl get node d2 -o 'jsonpath={.status.allocatable.cpu}')
@@ -95,12 +98,33 @@ ends 0; says 'd2 gets no more tasks'; ran_on d1 d1 d1 d1 d2 d2 d2; lists 'workfl
 exits 1 map -o out --retries 1 --on kubernetes.io/hostname=d2 --param n=1 -- false {n}; ran_on d2 d2
 "#;
 
-/// The task is frozen for longer than its time limit. Then a Workflow is gone before its result is collected.
+/// Only its Workflow knows whether a pod has stored all its files.
+const UNCOLLECTED: &str = r#"
+name=$(map -o late --detach --param n=1 -- echo {n}); gaggle workflow wait $name; gaggle delete workflow $name
+ok map -o late --param n=1 -- echo {n}; says "$name was deleted before" '1 done, 0 up to date' 'Each task gets a container'
+exits 2 map -o late --detach --max-fails 1 --param n=2 -- echo {n}; says 'leave out --detach'
+"#;
+
+/// No command watches while d2 fails every task, and d1 holds its first until three have failed.
+const UNATTENDED: &str = r#"
+cpus=$(kubectl get node d2 -o 'jsonpath={.status.allocatable.cpu}')
+line='[ $GAGGLE_NODE = d1 ] && until [ -e /gaggle/stored/alone ]; do sleep 0.2; done && seq {n}'
+name=$(gaggle map --image busybox -o out --detach --param n=1,2,3,4,5,9000 --reduce 'cat {inputs} | wc -l' --cpu $((cpus * 600))m -- sh -c "$line")
+has_failed() { [ $(gaggle workflow get $name | grep -c '✖ n=') -ge 3 ]; }; soon has_failed
+touch alone; gaggle volume put alone gaggle-map:inputs/
+ok gaggle workflow wait $name; ok gaggle workflow cp $name got; is 9015 got/reduced; seq 9000 | cmp - got/n-9000; is 1 got/n-1
+
+name=$(map -o out --detach --max-fails 2 --parallel 1 --param n=1..500 -- sh -c 'echo {n}; [ {n} -lt 100 ]')
+exits 1 gaggle workflow wait $name; says '--max-fails is reached'
+gaggle workflow get $name > tree; [ $(grep -c '✖ n=' tree) = 2 ]; [ $(grep -c 'not run' tree) = 399 ]
+"#;
+
+/// The task is frozen for longer than its time limit. Then a Workflow is gone before its result is collected, but the journal is not.
 const FROZEN: &str = r#"
 start -o out --timeout 20 --on kubernetes.io/hostname=d1 --param n=1 -- sh -c 'for i in 1 2 3 4 5 6 7 8; do sleep 1; done; echo {n}'
 soon lists pods 'map-.*Running'; gaggle pause; soon says 'has frozen its tasks'; sleep 21; gaggle resume; ends 0
-name=$(map -o late --detach --param n=1 -- echo {n}); gaggle workflow wait $name; gaggle delete workflow $name
-ok map -o late --param n=1 -- echo {n}; says "$name was deleted before" '1 done, 0 up to date'
+name=$(map -o late --detach --param n=1,9000 -- seq {n}); gaggle workflow wait $name; gaggle delete workflow $name
+ok map -o late --param n=1,9000 -- seq {n}; says '0 done, 2 up to date'
 "#;
 
 #[test]
@@ -116,24 +140,49 @@ ok run --param mib=20,150 --report report.json; says 'with 128Mi of memory' '1 t
 report "[x['attempts'] for x in t] == [1, 2] and 150 <= t[1]['peakMemoryBytes'] / 2**20 < 170"
 "#;
 
+fn faulty() -> String {
+    format!("faulty=d2; put_input() {{ gaggle volume put $1 gaggle-map:inputs/$1; }}{FAULTY}")
+}
+
+fn run_with_reports(bench: &Bench, named: &[(&str, &str)]) -> Result<()> {
+    let node = bench.desktop(1);
+    super::super::scripts_after(node, &(prelude(node)? + REPORT), named)
+}
+
 /// On two nodes.
 pub(crate) fn runs_get_through_and_account_for_their_tasks(bench: &Bench) -> Result<()> {
-    let faulty = format!("faulty=d2; put_input() {{ gaggle volume put $1 gaggle-map:inputs/$1; }}{FAULTY}");
-    let [whole, survived, dataset, faulty, memory] =
-        [WHOLE, SURVIVED, DATASET, &faulty, MEMORY].map(with_and_without_batches);
-    run(
-        bench.desktop(1),
+    run_with_reports(
+        bench,
         &[
-            ("whole", &whole),
-            ("survived", &survived),
-            ("dataset", &dataset),
+            ("whole", WHOLE),
+            ("survived", SURVIVED),
+            ("dataset", DATASET),
             ("name", SAME_NAME),
             ("shell", SHELL),
-            ("faulty", &faulty),
-            ("retried", RETRIED),
-            ("memory", &memory),
+            ("faulty", &faulty()),
+            ("unattended", UNATTENDED),
+            ("memory", MEMORY),
         ],
     )
+}
+
+#[test]
+fn each_task_gets_a_pod_where_a_node_cannot_run_workers() {
+    on_bench(2, |bench| {
+        without_workers(bench)?;
+        run_with_reports(
+            bench,
+            &[
+                ("whole", WHOLE),
+                ("survived", SURVIVED),
+                ("dataset", DATASET),
+                ("faulty", &faulty()),
+                ("retried", RETRIED),
+                ("uncollected", UNCOLLECTED),
+                ("memory", MEMORY),
+            ],
+        )
+    });
 }
 
 /// Each input has its number and the MiB that its task needs. The mount of d3 has failed.
@@ -141,7 +190,7 @@ const NIGHT: &str = r#"
 mkdir in; for n in $(seq 101 300); do echo $n $((n <= 200 || n % 20 ? 50 : 200)) | gzip > in/$n; done; truncate -s 15 in/177 in/255
 echo 'cat /run/site/tag > /dev/null; gzip -t $1; set -- $(zcat $1)
     dd if=/dev/zero bs=$2M count=1 2> /dev/null | { head -c 1 > /dev/null; sleep 1.2; }; echo $(($1 * $1))' > task.sh
-setsid -f sh -c '"$@"; echo $? > code' sh gaggle map --image busybox -o out $batch --mount /run/site --include task.sh \
+setsid -f sh -c '"$@"; echo $? > code' sh gaggle map --image busybox -o out --mount /run/site --include task.sh \
     --memory auto --allow-fails 2 --reduce 'xargs cat < {inputs-file}' in/* -- sh -e task.sh {input} > log 2>&1
 until [ -s code ] || { [ $(ls out | wc -l) -ge 40 ] && lists 'pods -o wide' 'Running.* d4 '; }; do sleep 1; done
 "#;
@@ -153,13 +202,14 @@ says '198 done, 0 up to date, 2 failed' 'FAILED in/177' 'FAILED in/255' 'd3 fail
 seq 101 300 | grep -vx '177\|255' | awk '{print $1 * $1}' | cmp - out/reduced
 "#;
 
-fn night(options: &str) {
-    on_cluster(4, |bench| {
+fn night(start: fn(&Bench) -> Result<()>) {
+    on_bench(4, |bench| {
+        start(bench)?;
         for node in bench.desktops() {
             let tag = if node.index() == 3 { "" } else { "; echo mounted > /run/site/tag" };
             run(node, &[("site", &format!("mkdir /run/site{tag}"))])?;
         }
-        run(bench.desktop(1), &[("night", &format!("batch={options}{NIGHT}"))])?;
+        run(bench.desktop(1), &[("night", NIGHT)])?;
         bench.desktop(4).power_cut()?;
         run(bench.desktop(1), &[("night", MORNING)])
     });
@@ -167,19 +217,19 @@ fn night(options: &str) {
 
 #[test]
 fn full_200_tasks_get_through_a_bad_night_in_pods() {
-    night("");
+    night(without_workers);
 }
 
 #[test]
 fn full_200_tasks_get_through_a_bad_night_in_workers() {
-    night("--batch=5");
+    night(|bench| bench.up().map(drop));
 }
 
 /// The most tasks that a run may have. Their paths would be five times the limit on a program's arguments.
 const MANY: &str = r#"
 mkdir in; seq 100000 | split -l 1 -a 5 -d --additional-suffix .txt - in/DYJetsToLL_M-50_TuneCP5_13TeV-madgraphMLM-pythia8_
 find in -type f | sort > list
-setsid -f sh -c '"$@"; echo $? > code' sh gaggle map --image busybox -o out --batch auto --memory 512Mi --from-list list \
+setsid -f sh -c '"$@"; echo $? > code' sh gaggle map --image busybox -o out --memory 512Mi --from-list list \
     --reduce 'xargs cat < {inputs-file:.txt}' -- cat {input} > log 2>&1
 "#;
 const MANY_WITHIN: Duration = Duration::from_mins(50);

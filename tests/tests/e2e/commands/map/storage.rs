@@ -24,8 +24,7 @@ mkdir in; for n in $(seq 10 49); do head -c 10M /dev/urandom > in/$n; done
 sum() { gaggle map --image busybox --cpu 100m "$@" in/* -- sh -c "cd \$(dirname {input}); md5sum \$(basename {input}) # $edit"; }
 edit=first; exits 1 sum -o none --detach; says 'the inputs are 400.00 MiB, and the disks hold at most' --detach
 ok sum -o out --reduce 'cat {inputs}'; says '40 done'; diff sums out/reduced
-edit=second; ok sum -o batched --batch 2; says '40 done'; cat batched/* | diff sums -
-edit=third; ok sum -o auto --batch auto --parallel 1; says '40 done'; cat auto/* | diff sums -
+edit=second; ok sum -o serial --parallel 1; says '40 done'; cat serial/* | diff sums -
 [ -z "$(gaggle volume ls -o json gaggle-map:pins | grep path)" ]
 
 # Another volume needs the room, and the leader evicts the inputs for it. No result goes.
@@ -45,10 +44,10 @@ mkdir in; for n in 1 2 3; do seq $n 2000 > in/$n; done
 as() { who=$1; shift; gaggle --kubeconfig $who.kubeconfig map --image busybox --volume kept --cpu 100m "$@"; }
 results() { gaggle --kubeconfig ann.kubeconfig volume results kept "$@"; }
 count() { as ann -o ${out:-counts} --reduce "$1" in/* -- wc -l {input}; }
-ok count 'cat {inputs}'; ok as ben -o heads --batch 2 in/* -- head -n 1 {input}
+ok count 'cat {inputs}'; ok as ben -o heads in/* -- head -n 1 {input}
 exits 1 as ben -o failed in/1 -- sh -c 'false {input}'
 gaggle volume put in/1 kept:inputs/own; gaggle volume put in/1 kept:tasks/own/; gaggle volume put in/1 kept:runs/own; gaggle volume put in/1 kept:pins/own
-ok results; says "$PWD/counts" "$PWD/heads" '(failed tasks)' 'ann: ' 'ben: ' 'stay until they are pruned'
+ok results; says "$PWD/counts" "$PWD/heads" "$PWD/failed" 'ann: ' 'ben: ' 'stay until they are pruned'
 exits 2 results --prune; exits 1 results --prune --run absent; says 'no run absent'
 ok results --older-than 1h --prune; says 'Pruned 0 B in 0 files'
 ok results --user ann --prune --dry-run; says 'Would prune'; never_says heads
@@ -68,23 +67,21 @@ ok results --user ann --prune; never_says 'stay, since'; ok results; never_says 
 # What is unchanged in the output directory counts, also for a new reduce step.
 ok count 'cat {inputs}'; says '0 done, 3 up to date'; never_says workflow
 echo edited > counts/2; ok count 'sort -n {inputs}'; says '1 done, 2 up to date'; [ $(wc -l < counts/reduced) = 3 ]
-ok as ben -o heads --batch 2 in/* -- head -n 1 {input}; says '3 up to date'
+ok as ben -o heads in/* -- head -n 1 {input}; says '3 up to date'
 
 exits 2 results --keep 90; ok results --keep 1s; says 'once they are 1s old'
 is_empty() { results -o json | grep '"runs": \[\]'; }; soon is_empty
 ok gaggle volume ls -R kept:; says inputs/own tasks/own/1 runs/own pins/own; never_says output; never_says batches/.*/
 ok results --keep forever; says 'stay until'
-ok as ben -o heads --batch 2 in/* -- head -n 1 {input}; says '3 up to date'
+ok as ben -o heads in/* -- head -n 1 {input}; says '3 up to date'
 ok as ben -o new-heads in/* -- head -n 1 {input}; says '3 done'
 "#;
 
 /// busybox ignores a failure to write its standard output.
 const REFUSED: &str = r#"
 gaggle volume create tiny --size 100Ki
-for batch in '' '--batch 2'; do
-    exits 1 gaggle map --image busybox --volume tiny -o out $batch --param n=1 -- sh -c 'seq 100000 || true # {n}'
-    says '1 failed' 'the volume holds at most 100Ki'; [ -z "$(ls out)" ]
-done
+exits 1 gaggle map --image busybox --volume tiny -o out --param n=1 -- sh -c 'seq 100000 || true # {n}'
+says '1 failed' 'the volume holds at most 100Ki'; [ -z "$(ls out)" ]
 "#;
 
 #[test]
