@@ -39,6 +39,7 @@ const FILES: &[(&str, &str)] = embed![
     "vendor/dagre.js",
     "vendor/htm-preact.js",
     "workflow/artifacts.js",
+    "workflow/files.js",
     "workflow/graph.js",
     "workflow/model.js",
     "workflow/run.js",

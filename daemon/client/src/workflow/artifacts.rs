@@ -1,4 +1,4 @@
-//! `cp`: downloads and unpacks a workflow's output artifacts.
+//! `cp`: downloads and unpacks a workflow's output artifacts, or the results of `gaggle map`.
 
 use super::{items, say, text, tree};
 use crate::target::check_name;
@@ -7,8 +7,10 @@ use axum::http::Method;
 use futures::TryStreamExt;
 use gaggle_base::platform::to_path;
 use gaggle_client_base::platform;
-use gaggle_client_base::volume::walk;
-use gaggle_client_base::workflow::{Client, WORKFLOWS};
+use gaggle_client_base::volume::{Progress, walk};
+use gaggle_client_base::workflow::{Client, WORKFLOWS, is_finished, task_list};
+use gaggle_map::Fetched;
+use serde_json::Value;
 use std::io::{BufReader, Seek, Write};
 use std::path::{Path, PathBuf};
 
@@ -33,6 +35,9 @@ pub(super) struct CpArgs {
 pub(super) async fn run(client: &Client, args: CpArgs) -> Result<()> {
     let name = client.resolve(WORKFLOWS, &args.workflow).await?;
     let (workflow, mut copied) = (client.get(WORKFLOWS, &name).await?, 0);
+    if task_list(&workflow).is_some() {
+        return results(client, &workflow, &args.directory).await;
+    }
     let mut elsewhere = Vec::new();
     for node in tree::nodes(&workflow).filter(|node| node["type"] == "Pod") {
         for artifact in items(&node["outputs"]["artifacts"]) {
@@ -76,6 +81,25 @@ pub(super) async fn run(client: &Client, args: CpArgs) -> Result<()> {
         );
     }
     ensure!(copied > 0, "{name} has no matching output artifact");
+    Ok(())
+}
+
+async fn results(client: &Client, workflow: &Value, directory: &Path) -> Result<()> {
+    let progress = Progress::new(0);
+    let Fetched { total, missing, unchecked } =
+        gaggle_map::fetch(client, workflow, directory, &progress).await?;
+    progress.finish()?;
+    let name = text(&workflow["metadata"]["name"]);
+    let advice = match is_finished(workflow) {
+        true => format!("`gaggle workflow get {name}` says why"),
+        false => format!("repeat this after `gaggle workflow wait {name}`"),
+    };
+    ensure!(missing == 0, "{missing} of {total} results are missing; {advice}");
+    ensure!(
+        unchecked == 0,
+        "{unchecked} of {total} results were not copied, since their inputs in a volume may have changed; repeat the run's \
+         `gaggle map` command, which checks that"
+    );
     Ok(())
 }
 

@@ -1,8 +1,8 @@
-//! `logs`: the lines of a workflow's pods, each after its pod's name.
+//! `logs`: the lines of a workflow's pods, each after the name of its pod or, in a worker, of its task.
 
 use super::{items, text, watch};
-use crate::target::Query;
-use anyhow::Result;
+use crate::target::{Query, check_name};
+use anyhow::{Result, bail};
 use axum::http::Method;
 use futures::channel::mpsc;
 use futures::{StreamExt, TryStreamExt};
@@ -11,8 +11,9 @@ use gaggle_client_base::duration;
 use gaggle_client_base::failure::{Tally, is_closed_pipe};
 use gaggle_client_base::follow;
 use gaggle_client_base::outage::ride_out;
-use gaggle_client_base::workflow::{Client, WORKFLOWS};
-use gaggle_workflow::names::WORKFLOW;
+use gaggle_client_base::workflow::{Client, POLL, WORKFLOWS, task_list};
+use gaggle_workflow::names::{DISPLAY_NAME, WORKFLOW};
+use gaggle_workflow::overview::{Row, State};
 use gaggle_workflow::task::MAIN;
 use serde_json::Value;
 use std::collections::HashSet;
@@ -28,7 +29,7 @@ const LINE_BYTES: u64 = 1 << 20;
 #[derive(clap::Args, Debug, Default)]
 pub(super) struct LogsArgs {
     workflow: String,
-    /// Only this pod
+    /// Only this pod, or the step or file that `get` shows under this name
     pod: Option<String>,
     /// The container [default: main]
     #[arg(short, long, value_name = "NAME")]
@@ -60,10 +61,19 @@ impl LogsArgs {
     }
 }
 
-pub(super) async fn run(client: &Client, args: LogsArgs) -> Result<()> {
+pub(super) async fn run(client: &Client, mut args: LogsArgs) -> Result<()> {
+    args.workflow = client.resolve(WORKFLOWS, &args.workflow).await?;
+    let workflow = client.summary(&args.workflow).await?;
+    if let Some(name) = args.pod.as_deref().filter(|_| task_list(&workflow).is_some())
+        && let Some(task) = find_task(client, &args, name).await?
+    {
+        return print_task(client, &task, &args).await;
+    }
     let (found, pods) = mpsc::unbounded();
     let parallel = if args.follow { PODS_FOLLOWED } else { 1 };
-    let printed = pods.map(|pod| print_log(client, pod, &args)).buffer_unordered(parallel);
+    let printed = pods
+        .map(async |pod: Started| print_log(client, &pod.name, pod.lines, &args).await)
+        .buffer_unordered(parallel);
     let printing = printed.map(Ok).try_fold(Tally::default(), async |mut tally, result| match result {
         Err(error) if is_closed_pipe(&error) => Err(error),
         result => {
@@ -71,35 +81,72 @@ pub(super) async fn run(client: &Client, args: LogsArgs) -> Result<()> {
             Ok(tally)
         }
     });
-    tokio::try_join!(find_pods(client, &args, found), printing)?.1.finish()
+    tokio::try_join!(find_pods(client, &args, workflow, found), printing)?.1.finish()
 }
 
-/// Sends the name of each pod once its container has started.
-async fn find_pods(client: &Client, args: &LogsArgs, found: mpsc::UnboundedSender<String>) -> Result<()> {
-    let name = client.resolve(WORKFLOWS, &args.workflow).await?;
+/// With `--follow`, it waits until the task has begun.
+async fn find_task(client: &Client, args: &LogsArgs, name: &str) -> Result<Option<Row>> {
+    loop {
+        let task = ride_out(async || client.tasks(&args.workflow, Some(name)).await).await?.items.pop();
+        if !args.follow || task.as_ref().is_none_or(|task| task.state != State::Pending) {
+            return Ok(task);
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// The log of a task that runs is in its worker's, and that of any other in the volume.
+async fn print_task(client: &Client, task: &Row, args: &LogsArgs) -> Result<()> {
+    let prefix = format!("{}: ", task.name);
+    if let Some(pod) = &task.pod {
+        return print_log(client, pod, Lines::Only(prefix), args).await;
+    }
+    if task.attempts == 0 && task.state != State::UpToDate {
+        eprintln!("{} has not started", task.name);
+        return Ok(());
+    }
+    check_name(&task.key)?;
+    let path = format!("{}/tasks/{}/log", client.path(WORKFLOWS, &args.workflow)?, task.key);
+    let mut log = Vec::new();
+    StreamReader::new(client.connection.stream(Method::GET, &path, "*/*").await?)
+        .read_to_end(&mut log)
+        .await?;
+    let lines = Vec::from_iter(log.split_inclusive(|byte| *byte == b'\n'));
+    let first = args.tail.map_or(0, |tail| lines.len().saturating_sub(tail as usize));
+    lines[first..].iter().try_for_each(|line| print_line(&prefix, line))
+}
+
+/// Sends each pod once its container has started.
+async fn find_pods(
+    client: &Client,
+    args: &LogsArgs,
+    mut workflow: Value,
+    found: mpsc::UnboundedSender<Started>,
+) -> Result<()> {
+    let name = &args.workflow;
     let selector =
         args.selector.iter().fold(format!("{WORKFLOW}={name}"), |ours, given| format!("{ours},{given}"));
-    let query = Query::default()
-        .with("labelSelector", selector)
-        .with_some("fieldSelector", args.pod.as_ref().map(|pod| format!("metadata.name={pod}")));
+    let query = Query::default().with("labelSelector", selector);
     let (mut seen, mut listed) = (HashSet::new(), Value::Null);
     let path = format!("/api/v1/namespaces/{}/pods", client.namespace);
-    let mut workflow = client.summary(&name).await?;
     loop {
         if workflow != listed {
-            let started =
-                ride_out(async || started_pods(client, &path, &query, args.container()).await).await?;
+            let started = ride_out(async || started_pods(client, &path, &query, args).await).await?;
             for pod in started.into_iter().filter(|pod| seen.insert(pod.uid.clone())) {
-                found.unbounded_send(pod.name)?;
+                found.unbounded_send(pod)?;
             }
         }
         if !args.follow || watch::is_finished(&workflow) {
-            if seen.is_empty() {
+            if let Some(wanted) = args.pod.as_ref().filter(|_| seen.is_empty()) {
+                bail!(
+                    "{name} has no task or pod {wanted} that has started; `gaggle workflow get {name}` lists them"
+                );
+            } else if seen.is_empty() {
                 eprintln!("No pod of {name} has started a container named {}", args.container());
             }
             return Ok(());
         }
-        listed = std::mem::replace(&mut workflow, watch::next_summary(client, &name).await?);
+        listed = std::mem::replace(&mut workflow, watch::next_summary(client, name).await?);
     }
 }
 
@@ -109,18 +156,34 @@ struct Started {
     version: Option<u64>,
     uid: String,
     name: String,
+    lines: Lines,
+}
+
+/// What is printed of a pod's log.
+enum Lines {
+    /// Each after this.
+    All(String),
+    /// Those that begin with this.
+    Only(String),
 }
 
 /// In the order of their starts.
-async fn started_pods(client: &Client, path: &str, query: &Query, container: &str) -> Result<Vec<Started>> {
+async fn started_pods(client: &Client, path: &str, query: &Query, args: &LogsArgs) -> Result<Vec<Started>> {
     let mut started = Vec::new();
     follow::scan(&client.connection, path, query, JSON, |pod| {
         let metadata = &pod["metadata"];
-        started.extend(start_of(pod, container).map(|at| Started {
+        let name = text(&metadata["name"]);
+        let step = metadata["annotations"][DISPLAY_NAME].as_str();
+        // A worker names the task of each line itself.
+        let is_worker =
+            text(&pod["spec"]["containers"][0]["command"][0]).starts_with(gaggle_worker::paths::NODE);
+        let is_wanted = args.pod.as_deref().is_none_or(|wanted| wanted == name || Some(wanted) == step);
+        started.extend(start_of(pod, args.container()).filter(|_| is_wanted).map(|at| Started {
             at: at.into(),
             version: text(&metadata["resourceVersion"]).parse().ok(),
             uid: text(&metadata["uid"]).into(),
-            name: text(&metadata["name"]).into(),
+            name: name.into(),
+            lines: Lines::All(if is_worker { String::new() } else { format!("{name}: ") }),
         }));
         Ok(())
     })
@@ -137,7 +200,7 @@ fn start_of<'a>(pod: &'a Value, container: &str) -> Option<&'a str> {
     state.get("running").or(state.get("terminated"))?["startedAt"].as_str()
 }
 
-async fn print_log(client: &Client, pod: String, args: &LogsArgs) -> Result<()> {
+async fn print_log(client: &Client, pod: &str, lines: Lines, args: &LogsArgs) -> Result<()> {
     let query = Query::default()
         .with("container", args.container())
         .with("follow", args.follow.to_string())
@@ -147,11 +210,22 @@ async fn print_log(client: &Client, pod: String, args: &LogsArgs) -> Result<()> 
     let path = query.on(&format!("/api/v1/namespaces/{}/pods/{pod}/log", client.namespace));
     let mut log = StreamReader::new(client.connection.stream(Method::GET, &path, "*/*").await?);
     loop {
-        let mut line = format!("{pod}: ").into_bytes();
+        let mut line = Vec::new();
         if (&mut log).take(LINE_BYTES).read_until(b'\n', &mut line).await? == 0 {
             return Ok(());
         }
-        line.extend((!line.ends_with(b"\n")).then_some(b'\n'));
-        std::io::stdout().write_all(&line)?;
+        let own = line.splitn(if args.timestamps { 2 } else { 1 }, |byte| *byte == b' ').last();
+        match &lines {
+            Lines::All(prefix) => print_line(prefix, &line)?,
+            Lines::Only(start) if own.is_some_and(|own| own.starts_with(start.as_bytes())) => {
+                print_line("", &line)?
+            }
+            Lines::Only(_) => {}
+        }
     }
+}
+
+fn print_line(prefix: &str, line: &[u8]) -> Result<()> {
+    let line = [prefix.as_bytes(), line.strip_suffix(b"\n").unwrap_or(line), b"\n"].concat();
+    Ok(std::io::stdout().write_all(&line)?)
 }

@@ -1,6 +1,7 @@
 //! `gaggle workflow`, with the verbs and flags of `argo`. A link named `argo` runs it directly.
 
 mod artifacts;
+mod files;
 mod list;
 mod logs;
 mod sources;
@@ -53,7 +54,7 @@ enum Verb {
     },
     /// Show a workflow's progress until it ends
     Watch { workflow: String },
-    /// Print the logs of a workflow's pods
+    /// Print the logs of a workflow's pods, or of one task
     Logs(logs::LogsArgs),
     /// Wait until workflows end; exits with 1 if one fails
     Wait(Names),
@@ -94,7 +95,7 @@ enum Verb {
     Delete(list::DeleteArgs),
     /// Validate manifests without running them
     Lint(stored::Files),
-    /// Download a workflow's output artifacts
+    /// Download a workflow's output artifacts, or the results of a run of `gaggle map`
     Cp(artifacts::CpArgs),
     /// Manage WorkflowTemplates
     #[command(subcommand)]

@@ -1,6 +1,6 @@
 //! A workflow as `get` prints it: a summary, and its steps as a tree.
 
-use super::{items, say, text};
+use super::{files, items, say, text};
 use crate::describe::age;
 use crate::output::{OutputFormat, write_object};
 use crate::table::Columns;
@@ -13,13 +13,16 @@ use serde_json::Value;
 use std::collections::HashMap;
 use std::io::{self, Write};
 
+/// The field with the run time of a node whose start is not known.
+pub(super) const SECONDS: &str = "seconds";
+
 /// As [`show`], with the peak use of its containers.
 pub(super) async fn get(client: &Client, name: &str, format: Option<&OutputFormat>) -> anyhow::Result<()> {
-    let workflow = client.get(WORKFLOWS, name).await?;
+    let is_for_people = matches!(format, None | Some(OutputFormat::Wide));
+    let workflow =
+        if is_for_people { files::get(client, name).await } else { client.get(WORKFLOWS, name).await }?;
     show(&workflow, format)?;
-    if matches!(format, None | Some(OutputFormat::Wide))
-        && let peaks @ [_, ..] = &usage::peaks(&client.connection, &workflow).await[..]
-    {
+    if is_for_people && let peaks @ [_, ..] = &usage::peaks(&client.connection, &workflow).await[..] {
         say("")?;
         Columns::default().print(&mut io::stdout().lock(), peaks)?;
     }
@@ -52,6 +55,7 @@ pub(super) fn duration(status: &Value) -> String {
         ["startedAt", "finishedAt"].map(|field| text(&status[field]).parse::<Timestamp>().ok());
     start
         .map(|start| age::span((end.unwrap_or_else(Timestamp::now).as_second() - start.as_second()).max(0)))
+        .or_else(|| Some(age::span(status[SECONDS].as_f64()? as i64)))
         .unwrap_or_default()
 }
 

@@ -1,10 +1,10 @@
 //! `watch` and `wait`. They poll the summary: a watch would send every node of a large workflow each time.
 
-use super::{say, text, tree};
+use super::{files, say, text, tree};
 use anyhow::{Result, ensure};
 use console::Term;
 use gaggle_client_base::outage::ride_out;
-use gaggle_client_base::workflow::{Client, WORKFLOWS};
+use gaggle_client_base::workflow::Client;
 use serde_json::Value;
 use std::collections::HashMap;
 
@@ -39,7 +39,7 @@ pub(crate) async fn wait(client: &Client, name: &str) -> Result<()> {
 /// Redraws the tree on a terminal. In a pipe it prints one line per change.
 pub(crate) async fn watch(client: &Client, name: &str) -> Result<()> {
     let (terminal, mut drawn, mut told) = (Term::buffered_stdout(), 0, HashMap::new());
-    let mut workflow = client.get(WORKFLOWS, name).await?;
+    let mut workflow = files::get(client, name).await?;
     loop {
         if terminal.is_term() {
             terminal.clear_last_lines(drawn)?;
@@ -54,7 +54,7 @@ pub(crate) async fn watch(client: &Client, name: &str) -> Result<()> {
         if next_summary(client, name).await?["metadata"]["resourceVersion"]
             != workflow["metadata"]["resourceVersion"]
         {
-            workflow = ride_out(async || client.get(WORKFLOWS, name).await).await?;
+            workflow = ride_out(async || files::get(client, name).await).await?;
         }
     }
 }

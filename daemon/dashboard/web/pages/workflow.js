@@ -1,11 +1,12 @@
 // One workflow: its summary and actions, and tabs for the graph, the tasks and the artifacts.
 
-import { html, useMemo } from "../vendor/htm-preact.js";
+import { html, useMemo, useState } from "../vendor/htm-preact.js";
 import { pathOf, write } from "../api.js";
 import { ago, route, runTime } from "../format.js";
 import { useAllowed, useChanges, useEvent, useNow, useObject } from "../live.js";
 import { Action, Badge, Card, Empty, Facts, Heading, Notice, loaded, toneOf } from "../ui.js";
 import { Artifacts } from "../workflow/artifacts.js";
+import { FileBar, Files, fileSummary, useFiles } from "../workflow/files.js";
 import { Graph } from "../workflow/graph.js";
 import { graphOf, isFailure, isFinished, isTask, nodesOf, summary, withPods } from "../workflow/model.js";
 import { messageOf, runOf } from "../workflow/run.js";
@@ -13,8 +14,13 @@ import { Selection, TaskBar, TaskList } from "../workflow/tasks.js";
 import { Timeline } from "../workflow/timeline.js";
 
 const TABS = { "": "Graph", tasks: "Tasks", artifacts: "Artifacts" };
+const QUEUE_TABS = { "": "Tasks", tasks: "Pods" };
+const MAX_NAMED = 3;
 
-function Actions({ workflow: { metadata, spec, status = {} } }) {
+function Actions({ workflow }) {
+  const { metadata, spec, status = {} } = workflow;
+  // Without quorum the request is accepted, and the workflow does not show it yet.
+  const [stopped, setStopped] = useState();
   const { namespace, name, uid } = metadata;
   const mayDelete = useAllowed("delete", "workflows", namespace);
   const mayChange = useAllowed("patch", "workflows", namespace);
@@ -26,7 +32,11 @@ function Actions({ workflow: { metadata, spec, status = {} } }) {
       { metadata: { uid }, ...change },
       "application/merge-patch+json",
     );
-  const stop = async () => confirm(`Stop ${name}? Its running tasks fail.`) && patch({ spec: { shutdown: "Stop" } });
+  const stop = async () => {
+    if (!confirm(`Stop ${name}? Its running tasks fail.`)) return;
+    await patch({ spec: { shutdown: "Stop" } });
+    setStopped(metadata.resourceVersion);
+  };
   const retry = () => patch({ status: { action: { retry: { restart: "" } } } });
   const remove = async () => {
     if (!confirm(`Delete ${name} with its logs and artifacts? Files in volumes stay.`)) return;
@@ -34,11 +44,15 @@ function Actions({ workflow: { metadata, spec, status = {} } }) {
     location.hash = "#/workflows";
   };
   if (isFinished(status.phase)) {
+    const again = runOf(workflow).needsCommand
+      ? html`<span class="muted">To retry, repeat the command: the tasks need its files.</span>`
+      : html`<${Action} key="retry" primary run=${retry}>Retry failed tasks<//>`;
     return html`
-      ${isFailure(status.phase) && html`<${Action} key="retry" primary run=${retry}>Retry failed tasks<//>`}
+      ${isFailure(status.phase) && again}
       ${mayDelete && html`<${Action} key="delete" run=${remove}>Delete<//>`}
     `;
   }
+  if (stopped === metadata.resourceVersion) return html`<span class="muted">Stopping once the cluster has quorum…</span>`;
   return spec.shutdown ? html`<span class="muted">Stopping…</span>` : html`<${Action} key="stop" run=${stop}>Stop<//>`;
 }
 
@@ -69,11 +83,13 @@ function Details({ workflow, parameters }) {
   const isNarrow = useEvent(window, "resize", () => innerWidth <= 700);
   const graph = useMemo(() => graphOf(nodes, isNarrow), [nodes, isNarrow]);
   const run = runOf(workflow);
+  const files = useFiles(run.hasQueue && status.phase ? workflow : null, { limit: MAX_NAMED }).data;
 
   const { tab = "", task } = parameters;
   const link = (more) => route(["workflows", namespace, name], { tab, ...more });
   const selection = html`<${Selection} key=${task} id=${task} graph=${graph} tasks=${tasks} workflow=${workflow} link=${link} />`;
   const content = () => {
+    if (files && tab === "") return html`<${Files} workflow=${workflow} parameters=${parameters} link=${link} />`;
     if (tasks.length === 0) {
       const why = runs
         ? "They appear as they start. If none does, check quorum on the Cluster page."
@@ -90,7 +106,7 @@ function Details({ workflow, parameters }) {
     `;
   };
   const facts = {
-    Tasks: summary(tasks),
+    Tasks: files ? fileSummary(files) : !run.hasQueue && summary(tasks),
     Workflow: run.title && name,
     User: run.user,
     Namespace: namespace,
@@ -98,13 +114,16 @@ function Details({ workflow, parameters }) {
     Duration: runTime(status),
     Volumes: volumeLinks(workflow),
     Command: run.command && html`<code>${run.command}</code>`,
+    Results: files && html`<code>gaggle workflow cp -n ${namespace} ${name} DIRECTORY</code>`,
   };
+  const failedFiles = files?.items.filter((file) => file.state === "Failed") ?? [];
+  const named = failedFiles.map((file, index) => html`${index ? ", " : ": "}<a href=${link({ tab: "", file: file.name })}>${file.name}</a>`);
   const failed = tasks.filter((entry) => isFailure(entry.phase) && !entry.isSuperseded);
   // The results of `gaggle map` are in its volume, and linked from the tasks.
-  const tabs = Object.entries(TABS).filter(([key]) => key !== "artifacts" || !run.volume);
+  const tabs = Object.entries(files ? QUEUE_TABS : TABS).filter(([key]) => key !== "artifacts" || !run.volume);
   return html`
-    ${status.message && html`<${Notice} tone=${toneOf(status.phase)}>${messageOf(workflow, failed)}<//>`}
-    <${Card}><${Facts} facts=${facts} /><${TaskBar} tasks=${tasks} /><//>
+    ${status.message && html`<${Notice} tone=${toneOf(status.phase)}>${messageOf(workflow, failed)}${!runs && named}${!runs && files?.counts.Failed > MAX_NAMED && ", …"}<//>`}
+    <${Card}><${Facts} facts=${facts} />${files ? html`<${FileBar} overview=${files} />` : html`<${TaskBar} tasks=${tasks} />`}<//>
     <nav class="tabs" aria-label="Views">
       ${tabs.map(([key, label]) => html`<a href=${link({ tab: key })} aria-current=${key === tab ? "page" : null}>${label}</a>`)}
     </nav>

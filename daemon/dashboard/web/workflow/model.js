@@ -58,6 +58,8 @@ export function withPods(nodes, pods) {
         startedAt: metadata.creationTimestamp,
       };
     }
+    // A pod that was lost with its node is made again.
+    if (status.conditions?.some(({ type }) => type === "DisruptionTarget")) continue;
     // An older pod is from before a retry.
     if (!node || isFinished(node.phase) || metadata.creationTimestamp < node.startedAt) continue;
     const finishedAt = isFinished(status.phase)

@@ -4,7 +4,8 @@ import { count, route } from "../format.js";
 
 /**
  * @typedef {{ name: string, namespace: string, labels?: Record<string, string>, annotations?: Record<string, string> }} Metadata
- * @typedef {{ metadata: Metadata, status?: { phase?: string, message?: string, progress?: string } }} Workflow
+ * @typedef {{ annotations?: Record<string, string>, volumes?: { name: string }[] }} Template
+ * @typedef {{ metadata: Metadata, spec?: { templates?: Template[] }, status?: { phase?: string, message?: string, progress?: string } }} Workflow
  * @typedef {{ phase?: string, displayName: string, inputs?: { parameters?: { name: string, value: string }[] } }} Task
  */
 
@@ -13,13 +14,17 @@ const CHILD_FAILED = /^child '.*' failed$/;
 const MAX_NAMED = 3;
 
 /**
- * `volume` is set only for a run of `gaggle map`.
+ * `volume` is set only for a run of `gaggle map`. With `hasQueue` its pods are workers. With `needsCommand` they use a Secret or
+ * files that the command takes away at the end.
  * @param {Workflow} workflow
  */
-export function runOf({ metadata: { labels = {}, annotations = {} } }) {
+export function runOf({ metadata: { labels = {}, annotations = {} }, spec: { templates = [] } = {} }) {
   const volume = labels["gaggle.dev/map"];
+  const volumes = volume ? templates.flatMap((template) => template.volumes ?? []) : [];
   return {
     volume,
+    hasQueue: templates.some((template) => template.annotations?.["gaggle.dev/queue"]),
+    needsCommand: volumes.some(({ name }) => name === "secrets" || name === "in-place"),
     title: annotations["workflows.argoproj.io/title"],
     command: annotations["gaggle.dev/command"],
     user: annotations["gaggle.dev/user"] ?? (volume && "admin"),
