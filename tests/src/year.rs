@@ -147,7 +147,7 @@ impl<'a> Lab<'a> {
         let (account, version) = self.users[user].clone();
         let has_bug = self.seed.percent(BUG_PERCENT);
         let inputs = match number.is_multiple_of(WHOLE_EVERY) {
-            true => "--batch 5 data/*".to_owned(),
+            true => "data/*".to_owned(),
             false => format!("$(ls data/* | tail -n {RECENT_FILES})"),
         };
         let bug =

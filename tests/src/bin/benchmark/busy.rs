@@ -36,7 +36,9 @@ pub(crate) fn main(arguments: Arguments) -> Result<()> {
         let busybox = bench.image(&Image::busybox())?;
         bench.desktops().iter().try_for_each(|node| node.load(&busybox))?;
         let began = Instant::now();
-        bench.each(|node| node.start_daemon(&Up::default()))?;
+        // Without workers, each task costs a pod.
+        let up = Up::default().arg("--label").arg("gaggle.dev/workers=false");
+        bench.each(|node| node.start_daemon(&up))?;
         let first = bench.desktop(1);
         eventually(DEADLINE, "all nodes to be ready", || Ok(first.status()?.ready().len() == count))?;
         println!("{count} nodes are ready after {:.1} s", began.elapsed().as_secs_f64());

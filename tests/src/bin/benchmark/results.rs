@@ -133,7 +133,7 @@ fn resident_mib(bench: &Bench) -> Result<Vec<f64>> {
     Ok(samples.iter().map(|samples| samples[SAMPLED_SECONDS / 2]).collect())
 }
 
-/// Without `--batch`, the Workflow of each of those runs would list all its tasks.
+/// In release 0.3.0, each of these Workflows lists all its tasks.
 fn add_workflows(node: &Desktop, runs: usize) -> Result<()> {
     for run in 0..runs {
         let map = format!(

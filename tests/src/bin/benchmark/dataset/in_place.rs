@@ -1,8 +1,8 @@
 //! The parts that read their files with `--in-place`.
 
 use super::{
-    Arguments, BATCH, DEADLINE, Fault, LARGE_BYTES, LARGE_FILES, LINK_MEGABITS, MIB, make_files, map,
-    peak_kib, run, sent_mib, taskvine,
+    Arguments, DEADLINE, Fault, LARGE_BYTES, LARGE_FILES, LINK_MEGABITS, MIB, make_files, map, peak_kib, run,
+    sent_mib, taskvine,
 };
 use anyhow::{Context, Result, ensure};
 use gaggle_lab::bench::{Bench, Up, poll};
@@ -141,9 +141,9 @@ pub(super) fn linked(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures
     let vine = taskvine(bench, &arguments.peers, &["md5sum"])?;
     run(bench, bench.desktop(1), "sync -f .")?;
     bench.up()?;
-    let ours = map(bench, &format!("--in-place {BATCH}"), "md5sum", Fault::None)?;
+    let ours = map(bench, "--in-place", "md5sum", Fault::None)?;
     Ok(vec![vec![
-        ("batches in place, first run, seconds", ours.seconds),
+        ("in place, first run, seconds", ours.seconds),
         ("  TaskVine, seconds", vine[0]),
         ("  relative to TaskVine", ours.seconds / vine[0]),
         ("  MiB sent", ours.sent_mib),
@@ -178,9 +178,8 @@ fn first_result(bench: &Bench, bytes: u64) -> Result<(f64, f64)> {
         "mkdir in-{bytes} out-{bytes}; cd in-{bytes}; seq {SPARSE_FILES} | xargs truncate -s {bytes}; sleep 5"
     );
     run(bench, source, &make)?;
-    let line = format!(
-        "gaggle map --in-place {BATCH} --image busybox -o out-{bytes} in-{bytes}/* -- tail -c 10 {{input}}"
-    );
+    let line =
+        format!("gaggle map --in-place --image busybox -o out-{bytes} in-{bytes}/* -- tail -c 10 {{input}}");
     let seconds = until_first_result(bench, &line, &format!("out-{bytes}"))?;
     let results = source.dir().join(format!("home/out-{bytes}"));
     ensure!(std::fs::read_dir(&results)?.count() as u64 == SPARSE_FILES, "results are missing");

@@ -18,11 +18,9 @@ const LARGE_FILES: u64 = 32;
 const LARGE_BYTES: u64 = 16 * MIB;
 const TINY_FILES: u64 = 120;
 const TINY_BYTES: u64 = 100;
-const BATCHED_FILES: u64 = 64;
 const MANY_FILES: u64 = 5000;
 /// As in `branches.py`.
 const BRANCH_BYTES: u64 = 2_000_000;
-const BATCH: &str = "--batch auto";
 const VINE_PORT: u16 = 9123;
 
 /// Runs a checksum over files that start on one test node. Each round has a new cluster.
@@ -74,13 +72,9 @@ enum Part {
     Large,
     /// 120 tiny files on three nodes.
     Tiny,
-    /// 64 files of 16 MiB as in `large`, again with another command, with `--batch auto`.
-    Batched,
-    /// The files of `tiny`, with `--batch auto`.
-    Few,
-    /// 5,000 tiny files, a tenth of `--files`, and `--files` on three nodes, with `--batch auto`.
+    /// 5,000 tiny files, a tenth of `--files`, and `--files` on three nodes.
     Many,
-    /// 1,000 tiny tasks on three nodes and then on `--nodes`, with `--batch auto`.
+    /// 1,000 tiny tasks on three nodes and then on `--nodes`.
     Wide,
     /// uproot reads 3 of 100 branches on a node without a copy.
     Branches,
@@ -88,7 +82,7 @@ enum Part {
     Scale,
     /// 4 GiB in place on one node, beside `xargs`.
     Whole,
-    /// The files of `large` in place, with `--batch auto`.
+    /// The files of `large` in place.
     Linked,
     /// 800 sparse files of 5 GB in place, beside 800 tiny ones.
     Sparse,
@@ -104,8 +98,6 @@ pub(crate) fn main(arguments: Arguments) -> Result<()> {
         let (nodes, measure): (usize, Measure) = match part {
             Part::Large => (4, large),
             Part::Tiny => (3, tiny),
-            Part::Batched => (4, batched),
-            Part::Few => (3, queue::few),
             Part::Many => (3, queue::many),
             Part::Wide => (arguments.nodes.into(), queue::wide),
             Part::Branches => (3, branches),
@@ -291,6 +283,7 @@ fn large(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>> {
             ("  MiB sent by the source", first.source_mib),
             ("second run, seconds", second.seconds),
             ("  TaskVine, seconds", vine[1]),
+            ("  relative to TaskVine", second.seconds / vine[1]),
             ("  bytes sent, in % of the dataset", 100.0 * second.sent_mib * MIB as f64 / bytes),
         ])
     })
@@ -317,28 +310,8 @@ fn tiny(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>> {
             ("  docker run, seconds", docker),
             ("  rate relative to docker run", docker / ours.seconds),
             ("  TaskVine without containers, seconds", vine[0]),
+            ("  time relative to TaskVine", ours.seconds / vine[0]),
             ("  ms of the daemons' CPU per task", 1e3 * ours.cpu_seconds / TINY_FILES as f64),
-        ])
-    })
-}
-
-fn batched(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>> {
-    make_files(bench, BATCHED_FILES, LARGE_BYTES)?;
-    bench.shape_links(LINK_MEGABITS)?;
-    let vine = taskvine(bench, &arguments.peers, &["md5sum", "sha1sum"])?;
-    run(bench, bench.desktop(1), "sync -f .")?;
-    bench.up()?;
-    let first = map(bench, BATCH, "md5sum", Fault::None)?;
-    restore(bench)?;
-    arguments.each_case(|fault| {
-        let second = map(bench, BATCH, "sha1sum", fault)?;
-        Ok(vec![
-            ("batches, first run (always with all nodes), seconds", first.seconds),
-            ("  TaskVine, seconds", vine[0]),
-            ("batches, second run, seconds", second.seconds),
-            ("  TaskVine, seconds", vine[1]),
-            ("  relative to TaskVine", second.seconds / vine[1]),
-            ("  MiB sent", second.sent_mib),
         ])
     })
 }

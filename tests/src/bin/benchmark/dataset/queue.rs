@@ -1,8 +1,7 @@
 //! Tiny tasks in workers, which show what the queue itself costs.
 
 use super::{
-    Arguments, BATCH, DEADLINE, Fault, MANY_FILES, TINY_BYTES, TINY_FILES, make_files, map, peak_kib,
-    restore, run, taskvine,
+    Arguments, DEADLINE, Fault, MANY_FILES, TINY_BYTES, make_files, map, peak_kib, restore, run, taskvine,
 };
 use anyhow::{Context, Result};
 use gaggle_lab::bench::{Bench, Up, eventually};
@@ -10,18 +9,6 @@ use gaggle_tests::figures::Figures;
 use std::time::Instant;
 
 const WIDE_TASKS: u32 = 1000;
-
-pub(super) fn few(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>> {
-    make_files(bench, TINY_FILES, TINY_BYTES)?;
-    let vine = taskvine(bench, &arguments.peers, &["md5sum"])?;
-    bench.up()?;
-    let ours = map(bench, BATCH, "md5sum", Fault::None)?;
-    Ok(vec![vec![
-        ("120 tiny files in workers (always with all nodes), seconds", ours.seconds),
-        ("  TaskVine without containers, seconds", vine[0]),
-        ("  time relative to TaskVine", ours.seconds / vine[0]),
-    ]])
-}
 
 fn revision(bench: &Bench) -> Result<f64> {
     let list = bench.desktop(1).fetch("/api/v1/namespaces/default/configmaps")?;
@@ -42,17 +29,17 @@ pub(super) fn many(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>>
     arguments.each_case(|fault| {
         make_files(bench, MANY_FILES, TINY_BYTES)?;
         let before = revision(bench)?;
-        let first = map(bench, BATCH, "md5sum", fault)?;
+        let first = map(bench, "", "md5sum", fault)?;
         let changes = revision(bench)? - before;
         let measure = |files| {
             restore(bench)?;
             make_files(bench, files, TINY_BYTES)?;
-            anyhow::Ok((map(bench, BATCH, "sha1sum", fault)?, daemon_mb(bench)?))
+            anyhow::Ok((map(bench, "", "sha1sum", fault)?, daemon_mb(bench)?))
         };
         let (tenth, tenth_daemon_mb) = measure(arguments.files / 10)?;
         let (all, all_daemon_mb) = measure(arguments.files)?;
         Ok(vec![
-            ("5,000 tiny files in workers, seconds", first.seconds),
+            ("5,000 tiny files, seconds", first.seconds),
             ("  TaskVine without containers, seconds", vine[0]),
             ("  rate relative to TaskVine", vine[0] / first.seconds),
             ("  changes to the store per 100 tasks", 100.0 * changes / MANY_FILES as f64),
@@ -91,9 +78,8 @@ pub(super) fn wide(bench: &Bench, _: &Arguments) -> Result<Vec<Figures>> {
 /// The seconds of a run that shares no result with one of another name.
 fn time_echoes(bench: &Bench, name: &str) -> Result<f64> {
     let node = bench.desktop(1);
-    let line = format!(
-        "gaggle map --image busybox {BATCH} -e RUN={name} -o {name} --param n=1..{WIDE_TASKS} -- echo {{n}}"
-    );
+    let line =
+        format!("gaggle map --image busybox -e RUN={name} -o {name} --param n=1..{WIDE_TASKS} -- echo {{n}}");
     let began = Instant::now();
     run(bench, node, &line)?;
     let seconds = began.elapsed().as_secs_f64();
