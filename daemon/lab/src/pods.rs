@@ -43,7 +43,7 @@ pub(crate) trait PodExt {
     fn is_replica(&self) -> bool;
     /// Whether its work is no result, however it ends: the cluster has given it up, or its outputs were not stored.
     fn is_void(&self) -> bool;
-    /// The workflow node that it runs, without the number of the attempt.
+    /// The workflow node that it runs, without the number of the attempt. `None` for a worker of `gaggle map`, which runs many tasks.
     fn task(&self) -> Option<&str>;
 }
 
@@ -102,7 +102,11 @@ impl PodExt for Pod {
     }
 
     fn task(&self) -> Option<&str> {
-        let name = self.metadata.annotations.as_ref()?.get("workflows.argoproj.io/node-name")?;
+        let annotations = self.metadata.annotations.as_ref()?;
+        let name = annotations.get("workflows.argoproj.io/node-name")?;
+        if annotations.contains_key(gaggle_worker::WORKER) {
+            return None;
+        }
         let attempt = name.strip_suffix(')').and_then(|name| name.rsplit_once('('));
         Some(attempt.filter(|(_, number)| number.parse::<u32>().is_ok()).map_or(name, |(task, _)| task))
     }

@@ -1,6 +1,5 @@
 //! Makes the container look new after a task, or finds that it cannot.
 
-use crate::inputs::Inputs;
 use crate::mounts::{self, Mount};
 use crate::output::OUTPUT;
 use crate::paths::{NODE, RESULTS, SUBMISSION, TASK, WORK};
@@ -46,7 +45,6 @@ impl Container {
         let table = fs::read("/proc/self/mountinfo")?;
         let mounts = BTreeMap::from_iter(mounts::parse(&table).map(|mount| (mount.point.clone(), mount)));
         fs::create_dir_all(Path::new(TASK).join(OUTPUT))?;
-        Inputs::prepare()?;
         let workdir = Workdir::prepare(settings, mounts.keys().cloned().collect())?;
         let baseline = Baseline::take(settings, &mounts);
         thread::sleep(TICK);

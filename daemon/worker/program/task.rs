@@ -2,7 +2,7 @@
 
 use crate::container::Condition;
 use crate::facts::Mark;
-use crate::inputs::Inputs;
+use crate::inputs;
 use crate::journal::Cause;
 use crate::launch::Launcher;
 use crate::ledger::Ledger;
@@ -113,11 +113,11 @@ impl Runner {
         let task = attempt.task;
         // The directory may have been made anew.
         env::set_current_dir(&self.directory)?;
-        if Inputs::are_gone(task) {
+        if inputs::are_gone(task) {
             attempt.log.note("its input was removed from the volume to make room; repeat the command");
             return Ok(Err(Cause::Exit(1)));
         }
-        let _inputs = Inputs::provide(task)?;
+        inputs::provide(task)?;
         let had = if task.prints_result { visible_names(&self.directory) } else { BTreeSet::new() };
         let observed = self.execute(attempt, ledger)?;
         attempt.peak_bytes = observed.peak_bytes;

@@ -100,25 +100,28 @@ fn slow_nodes_keep_their_epoch_and_tasks_and_a_stuck_leader_is_replaced() {
         let (leader, others) = bench.leader_and_others(&before)?;
         let node = others[0];
 
+        let task = "echo begun >&2; sleep 2; echo {n}";
         let map = start(
             bench,
             node,
-            &format!("map --image busybox --cpu 100m --param n=1..{TASKS} -o out -- echo {{n}}"),
+            &format!("map --image busybox --cpu 100m --param n=1..{TASKS} -o out -- sh -c '{task}'"),
         )?;
-        let scheduled_tasks = || {
+        let scheduled_workers = || {
             anyhow::Ok(events(node, "Scheduled")?.iter().filter(|it| !it.contains("image-trial-")).count())
         };
-        eventually(SOON, "the first task", || Ok(scheduled_tasks()? > 0))?;
+        eventually(SOON, "the first worker", || Ok(scheduled_workers()? > 0))?;
         bench.each(|node| node.starve(8).and_then(|()| node.slow_disk(Some(5))))?;
         std::thread::sleep(Duration::from_secs(15));
         ensure!(leader.throttled()? > 0, "the leader was never short of CPU");
         bench.each(|node| node.feed().and_then(|()| node.slow_disk(None)))?;
-        ensure!(finish(map)?.stderr.contains(&format!("{TASKS} done")));
+        let said = finish(map)?.stderr;
+        ensure!(said.contains(&format!("{TASKS} done")) && !said.contains("started again"), "{said}");
         let before = bench.assembled(&[1, 2, 3]).and_then(|after| {
             ensure!(after.epoch == before.epoch, "{before:?} became {after:?}");
             Ok(after)
         })?;
-        ensure!(scheduled_tasks()? == TASKS, "a task ran twice");
+        let logs = node.gaggle("workflow logs @latest")?.ok()?;
+        ensure!(logs.matches("begun").count() == TASKS, "a task ran twice: {logs}");
 
         let (leader, others) = bench.leader_and_others(&before)?;
         let elections = events(node, "LeaderElected")?.len();

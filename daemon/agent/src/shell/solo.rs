@@ -80,12 +80,8 @@ impl Executor {
             state: RunState::Running { started_at: Timestamp::now() },
             ips: sandbox.labels.get(ROUTED_ADDRESS).cloned().into_iter().collect(),
         });
-        // A sandbox keeps the pod's memory volumes mounted.
-        let fits = |placeholder: &Observed| {
-            placeholder.restart_count == 0
-                && sandbox.mounts.is_empty()
-                && !Mark::Lost.is_set(&self.pod_dir(pod))
-        };
+        let fits =
+            |placeholder: &Observed| placeholder.restart_count == 0 && !Mark::Lost.is_set(&self.pod_dir(pod));
         let Some((incarnation, placeholder)) = incarnation.zip(placeholder.filter(fits)) else {
             return Err(address);
         };

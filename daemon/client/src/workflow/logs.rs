@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use axum::http::Method;
 use futures::channel::mpsc;
 use futures::{StreamExt, TryStreamExt};
-use gaggle_client_base::connection::JSON;
+use gaggle_client_base::connection::{JSON, RequestError};
 use gaggle_client_base::duration;
 use gaggle_client_base::failure::{Tally, is_closed_pipe};
 use gaggle_client_base::follow;
@@ -87,7 +87,11 @@ pub(super) async fn run(client: &Client, mut args: LogsArgs) -> Result<()> {
 /// With `--follow`, it waits until the task has begun.
 async fn find_task(client: &Client, args: &LogsArgs, name: &str) -> Result<Option<Row>> {
     loop {
-        let task = ride_out(async || client.tasks(&args.workflow, Some(name)).await).await?.items.pop();
+        let task = match ride_out(async || client.tasks(&args.workflow, Some(name)).await).await {
+            // The run's files may have been pruned, while its pods are still there.
+            Err(error) if error.downcast_ref().is_some_and(RequestError::is_not_found) => None,
+            tasks => tasks?.items.pop(),
+        };
         if !args.follow || task.as_ref().is_none_or(|task| task.state != State::Pending) {
             return Ok(task);
         }

@@ -1,6 +1,7 @@
 //! The results of a run by its Workflow's name, for a user who has neither its inputs nor its command.
 
 use crate::output::aside::local_copy;
+use crate::output::directory::Content;
 use crate::plan::layout::{JOURNAL, OUTPUT, REDUCED, TASKS};
 use crate::plan::{Seal, Stored, entry_of, file_of, links};
 use crate::runner::workflow::status;
@@ -9,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use gaggle_base::listing::{Entry, escape};
 use gaggle_base::platform::to_path;
 use gaggle_client_base::json::{items, text};
-use gaggle_client_base::volume::{Progress, Remote, Source, download_into, path_of, printable};
+use gaggle_client_base::volume::{Progress, Remote, download_into, path_of, printable};
 use gaggle_client_base::workflow::{Client, task_list};
 use gaggle_worker::journal::{self, End};
 use gaggle_worker::paths::ROSTER;
@@ -17,8 +18,6 @@ use gaggle_worker::roster::{self, Member};
 use gaggle_workflow::record::Phase;
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
-use std::fmt;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 /// They fit a URL.
@@ -33,29 +32,6 @@ pub struct Fetched {
     pub missing: usize,
     /// Those that read files in a volume, which only `gaggle map` can check for changes.
     pub unchecked: usize,
-}
-
-enum Content<'a> {
-    File(Remote<'a>),
-    Packed(&'a [u8]),
-}
-
-impl fmt::Display for Content<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(file) => file.fmt(f),
-            Self::Packed(_) => f.write_str("a result"),
-        }
-    }
-}
-
-impl Source for Content<'_> {
-    async fn copy_to(&self, to: &mut impl Write) -> Result<()> {
-        match self {
-            Self::File(file) => file.copy_to(to).await,
-            Self::Packed(bytes) => Ok(to.write_all(bytes)?),
-        }
-    }
 }
 
 /// Copies the results that are there to `root`, and replaces no file. `workflow` must have a task list.

@@ -33,6 +33,10 @@ pub(super) fn pod(spec: &Spec, plan: &Plan, owner: &str) -> Parts {
     // Kubernetes would expand `$(NAME)`.
     let literal = |text: &[u8]| String::from_utf8_lossy(text).replace('$', "$$");
     let mut pod = Parts::for_batch(spec, plan, owner);
+    // It has only links and small files. On a disk, making and removing those takes much of a short task's time.
+    for volume in pod.volumes.iter_mut().filter(|volume| volume.name == INPUTS) {
+        volume.empty_dir.get_or_insert_default().medium = Some("Memory".into());
+    }
     pod.complete(spec, plan, Step::Map, owner);
     pod.annotations.insert(WORKER.into(), "true".into());
     pod.set(SUBMISSION_VARIABLE, owner);

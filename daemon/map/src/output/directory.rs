@@ -46,26 +46,41 @@ struct Placed {
     stamp: Option<u64>,
 }
 
-pub(crate) enum Content<'a> {
-    File(&'a dyn Store, Location, &'a Entry),
+pub(crate) enum Content<'a, F = InStore<'a>> {
+    File(F),
     Packed(&'a [u8]),
 }
 
-impl fmt::Display for Content<'_> {
+/// A file, with its complete entry.
+pub(crate) struct InStore<'a>(pub &'a dyn Store, pub Location, pub &'a Entry);
+
+impl<F: fmt::Display> fmt::Display for Content<'_, F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::File(_, file, _) => file.fmt(f),
+            Self::File(file) => file.fmt(f),
             Self::Packed(_) => f.write_str("a result"),
         }
     }
 }
 
-impl volume::Source for Content<'_> {
+impl<F: volume::Source> volume::Source for Content<'_, F> {
     async fn copy_to(&self, to: &mut impl Write) -> Result<()> {
         match self {
-            Self::File(store, file, entry) => store.download(file, entry, to).await,
+            Self::File(file) => file.copy_to(to).await,
             Self::Packed(bytes) => Ok(to.write_all(bytes)?),
         }
+    }
+}
+
+impl fmt::Display for InStore<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.1.fmt(f)
+    }
+}
+
+impl volume::Source for InStore<'_> {
+    async fn copy_to(&self, to: &mut impl Write) -> Result<()> {
+        self.0.download(&self.1, self.2, to).await
     }
 }
 
@@ -196,11 +211,11 @@ impl Directory {
                     "{} was changed or removed during the run, and the cluster has no copy; repeat the command",
                     printable(&self.root.join(path))
                 ),
-                (None, None) => Content::File(
+                (None, None) => Content::File(InStore(
                     run.volume.store,
                     run.volume.output(&stored.key).join(path_of(&entry.path)),
                     entry,
-                ),
+                )),
             };
             copies.push((content, entry, path));
         }
@@ -321,6 +336,6 @@ fn try_write(directory: &Path) -> Result<()> {
 /// Writes a file as a result is written: in one step, readable by others, and under `sudo` for the invoker.
 pub(crate) async fn write_file(path: &Path, content: &[u8], events: &Events) -> Result<()> {
     let entry = entry_of(String::new(), Timestamp::now().as_nanosecond().try_into()?, content);
-    let copy = (Content::Packed(content), &entry, path.file_name().unwrap_or_default().into());
+    let copy = (<Content>::Packed(content), &entry, path.file_name().unwrap_or_default().into());
     download_into(path.parent().unwrap_or(path), &[copy], &events.transfer()).await
 }

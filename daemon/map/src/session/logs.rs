@@ -3,7 +3,7 @@
 use super::cache::Cache;
 use crate::event::Activity;
 use crate::output::aside::Aside;
-use crate::output::directory::{Content, Directory};
+use crate::output::directory::{Content, Directory, InStore};
 use crate::output::receipts::{self, Producer, Receipt, Receipts};
 use crate::plan::layout::{LOGS, MAX_LOG_BYTES, REDUCED};
 use crate::plan::{History, Mark, Results, entry_of, of_entry};
@@ -93,7 +93,11 @@ impl<'a> Logs<'a> {
             Places::of(&cache.results.borrow(), &history.borrow());
         let _shown = events.begin(Activity::Transfer(self.progress.bar.clone()));
         let stored = files.iter().map(|(key, file)| {
-            (&**key, Content::File(volume.store, volume.task(key).join(path_of(&file.path)), file), file)
+            (
+                &**key,
+                Content::File(InStore(volume.store, volume.task(key).join(path_of(&file.path)), file)),
+                file,
+            )
         });
         self.download(stored).await?;
         for (name, attempts) in batches {

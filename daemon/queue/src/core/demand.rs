@@ -80,6 +80,7 @@ impl Queue {
         let count =
             |is_counted: fn(&Worker) -> bool| self.workers.values().filter(|it| is_counted(it)).count();
         let busy = count(|worker| !worker.holding.is_empty());
+        let warm = count(|worker| worker.finished > 1);
         // These are far from the inputs, so further ones may be closer.
         let starved = count(|worker| worker.holding.is_empty() && worker.starved_since.is_some());
         let is_unserved = waiting > 0 && count(|worker| worker.started.is_some()) == 0;
@@ -89,7 +90,7 @@ impl Queue {
             return busy + starved + waiting;
         }
         let running = self.workers.values().filter_map(|worker| Some(now.saturating_sub(worker.running?.1)));
-        let workers = self.pace.workers(busy + waiting, &Vec::from_iter(running), now);
+        let workers = self.pace.workers(busy + waiting, &Vec::from_iter(running), warm, now);
         // A repeat may need a node that has no worker.
         let least = FIRST_WORKERS.max(busy + usize::from(self.tasks.due(now).next().is_some()));
         let paused = Vec::from_iter(self.trials.paused(&self.surroundings.ready, now));

@@ -45,6 +45,8 @@ struct Worker {
     avoided: BTreeSet<Node>,
     /// When it first asked.
     started: Option<Duration>,
+    /// How many attempts it has finished.
+    finished: u32,
     holding: BTreeSet<Id>,
     /// The attempt that runs, and when it began.
     running: Option<(Lease, Duration)>,
@@ -152,7 +154,6 @@ impl Queue {
     /// Takes in what a worker says. Returns the leases that it must drop.
     pub(crate) fn hear(&mut self, uid: &Uid, ask: &Ask, now: Duration) -> Vec<Lease> {
         let Some(node) = self.workers.get(uid).map(|it| it.node.clone()) else { return ask.holding.clone() };
-        self.pace.add(ask.finished, Duration::from_micros(ask.finished_micros), now);
         for Ended { lease, has_succeeded, lacked_memory } in &ask.ended {
             let Some(id) = self.tasks.of_lease(*lease) else { continue };
             if *has_succeeded {
@@ -167,6 +168,8 @@ impl Queue {
         let cut_off = ask.running.map(|running| running.lease).filter(|_| self.is_stopped());
         let Some(worker) = self.workers.get_mut(uid) else { return ask.holding.clone() };
         worker.started.get_or_insert(now);
+        self.pace.add(ask.finished, Duration::from_micros(ask.finished_micros), worker.finished == 0, now);
+        worker.finished = worker.finished.saturating_add(ask.finished);
         // The start stays as first heard, so that its record does not change.
         worker.running = ask.running.map(|Begun { lease, micros }| {
             let known = worker.running.filter(|(known, _)| *known == lease);

@@ -7,6 +7,8 @@ const LEASE_SECONDS: f64 = 0.1;
 const MAX_LEASE: f64 = 200.0;
 /// A worker is worth its container if this much work is left for it.
 const SECONDS_PER_WORKER: f64 = 1.5;
+/// A shorter task says little by itself: a container's first is slower than the others, and so is any while containers start.
+const SHORT_SECONDS: f64 = 0.5;
 /// A run's tasks may become much longer, so old measurements fade.
 const HALF_LIFE_SECONDS: f64 = 0.5;
 
@@ -19,8 +21,10 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    pub(super) fn add(&mut self, count: u32, took: Duration, now: Duration) {
-        if count > 0 {
+    /// `is_first` if these are the first attempts of their worker.
+    pub(super) fn add(&mut self, count: u32, took: Duration, is_first: bool, now: Duration) {
+        let is_cold = is_first && count == 1 && took.as_secs_f64() < SHORT_SECONDS;
+        if count > 0 && !is_cold {
             let weight = self.weight(now);
             self.count = self.count * weight + f64::from(count);
             self.seconds = self.seconds * weight + took.as_secs_f64();
@@ -41,11 +45,14 @@ impl Pace {
         self.mean().map_or(1.0, |mean| (LEASE_SECONDS / mean).clamp(1.0, MAX_LEASE)) as usize
     }
 
-    /// The workers for so many tasks. `running` has the ages of those that run.
-    pub(super) fn workers(&self, tasks: usize, running: &[Duration], now: Duration) -> usize {
+    /// The workers for so many tasks. `running` has the ages of those that run. For short tasks, their number at most doubles
+    /// beyond those that are `warm`.
+    pub(super) fn workers(&self, tasks: usize, running: &[Duration], warm: usize, now: Duration) -> usize {
         let weight = self.weight(now);
         let seconds = self.seconds * weight + running.iter().map(Duration::as_secs_f64).sum::<f64>();
         let with_running = seconds / (self.count * weight + running.len() as f64).max(1.0);
-        (tasks as f64 * with_running.max(self.mean().unwrap_or(0.0)) / SECONDS_PER_WORKER).ceil() as usize
+        let each = with_running.max(self.mean().unwrap_or(0.0));
+        let workers = (tasks as f64 * each / SECONDS_PER_WORKER).ceil() as usize;
+        if each < SHORT_SECONDS { workers.min(2 * warm) } else { workers }
     }
 }

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// A younger attempt would be over before its record was read.
 const MIN_AGE: Duration = Duration::from_secs(1);
+/// A busy node is soon heard again.
+const MIN_SILENCE: Duration = Duration::from_secs(2);
 
 impl Queue {
     pub(super) fn running(&self, now: Duration) -> Vec<Running> {
@@ -49,7 +51,7 @@ impl Queue {
             worker.silent_since = is_silent.then(|| worker.silent_since.unwrap_or(now));
             let Some(silent) = worker.silent_since else { continue };
             let worked = worker.running.map_or(Duration::ZERO, |(_, since)| silent.saturating_sub(since));
-            abandoned.extend((silent + worked / 2 <= now).then(|| worker.pod.clone()));
+            abandoned.extend((silent + MIN_SILENCE.max(worked / 2) <= now).then(|| worker.pod.clone()));
         }
         abandoned
     }

@@ -110,9 +110,13 @@ fn short_tasks_get_long_leases_and_few_workers_and_long_ones_a_worker_each() {
     let worker = &Uid::from("a");
     queue.trials.note_success(worker);
     assert_eq!(queue.review(ready("ab"), Duration::ZERO).workers, 2);
+    queue.hear(worker, &Ask { finished: 1, finished_micros: 200_000, ..Ask::default() }, Duration::ZERO);
+    assert_eq!(queue.review(ready("ab"), Duration::ZERO).workers, 2, "a first task says nothing");
     queue.hear(worker, &Ask { finished: 10, finished_micros: 40_000, ..Ask::default() }, Duration::ZERO);
     let holding = queue.lease(worker, Duration::ZERO);
-    assert_eq!((holding.len(), queue.review(ready("ab"), Duration::ZERO).workers), (25, 3));
+    assert_eq!((holding.len(), queue.review(ready("ab"), Duration::ZERO).workers), (25, 2));
+    queue.hear(&"b".into(), &Ask { finished: 10, finished_micros: 40_000, ..Ask::default() }, Duration::ZERO);
+    assert_eq!(queue.review(ready("ab"), Duration::ZERO).workers, 3, "two warm workers allow up to four");
     let slow = running(holding[0], 5.0);
     queue.hear(worker, &slow, seconds(5.0));
     assert_eq!(queue.review(ready("ab"), seconds(5.0)).workers, 1000);
@@ -172,7 +176,7 @@ fn a_new_leader_leaves_a_long_task_to_its_silent_worker_for_half_its_time() {
     assert_eq!(ask(&mut new, "b", &[], 100.0), None);
     let mut abandoned =
         |now| new.review(Surroundings { silent: nodes("ab"), ..ready("") }, seconds(now)).abandoned;
-    assert_eq!([100.0, 149.0, 150.0].map(|now| abandoned(now).concat()), ["b", "b", "ab"]);
+    assert_eq!([100.0, 149.0, 150.0].map(|now| abandoned(now).concat()), ["", "b", "ab"]);
     assert_eq!(new.hear(&"a".into(), &running(lease, 150.0), seconds(150.0)), []);
     assert_eq!(new.review(ready("ab"), seconds(150.0)).running, std::slice::from_ref(recorded));
 }

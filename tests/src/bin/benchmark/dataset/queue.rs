@@ -1,8 +1,6 @@
 //! Tiny tasks in workers, which show what the queue itself costs.
 
-use super::{
-    Arguments, DEADLINE, Fault, MANY_FILES, TINY_BYTES, make_files, map, peak_kib, restore, run, taskvine,
-};
+use super::{Arguments, DEADLINE, MANY_FILES, TINY_BYTES, make_files, map, peak_kib, restore, run, taskvine};
 use anyhow::{Context, Result};
 use gaggle_lab::bench::{Bench, Up, eventually};
 use gaggle_tests::figures::Figures;
@@ -61,22 +59,26 @@ pub(super) fn wide(bench: &Bench, _: &Arguments) -> Result<Vec<Figures>> {
     bench.up_with(three, &Up::default())?;
     // Only the first run creates the volume.
     time_echoes(bench, "first")?;
-    let on_three = time_echoes(bench, "three")?;
+    let (on_three, of_three) = time_echoes(bench, "three")?;
     bench.each_of(others, |node| node.start_daemon(&Up::default()))?;
     eventually(DEADLINE, "all nodes to be ready", || {
         Ok(bench.desktop(1).status()?.ready().len() == all.len())
     })?;
     restore(bench)?;
-    let on_all = time_echoes(bench, "all")?;
+    // By its end, the new nodes have caught up.
+    time_echoes(bench, "second")?;
+    let (on_all, of_all) = time_echoes(bench, "all")?;
     Ok(vec![vec![
         ("1,000 tiny tasks on many nodes (always with all), seconds", on_all),
         ("  on three, seconds", on_three),
         ("  time relative to three", on_all / on_three),
+        ("  workers on many nodes", of_all),
+        ("  workers on three", of_three),
     ]])
 }
 
-/// The seconds of a run that shares no result with one of another name.
-fn time_echoes(bench: &Bench, name: &str) -> Result<f64> {
+/// The seconds and the workers of a run that shares no result with one of another name.
+fn time_echoes(bench: &Bench, name: &str) -> Result<(f64, f64)> {
     let node = bench.desktop(1);
     let line =
         format!("gaggle map --image busybox -e RUN={name} -o {name} --param n=1..{WIDE_TASKS} -- echo {{n}}");
@@ -84,5 +86,7 @@ fn time_echoes(bench: &Bench, name: &str) -> Result<f64> {
     run(bench, node, &line)?;
     let seconds = began.elapsed().as_secs_f64();
     run(bench, node, &format!("seq {WIDE_TASKS} > right; sort -n {name}/* | cmp - right"))?;
-    Ok(seconds)
+    let workflow = node.gaggle("workflow get @latest -o name")?.ok()?;
+    let workers = node.list("pods", &format!("-l workflows.argoproj.io/workflow={}", workflow.trim()))?;
+    Ok((seconds, workers.len() as f64))
 }
