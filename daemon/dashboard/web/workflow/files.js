@@ -40,7 +40,7 @@ const below = ({ metadata }, ...rest) => pathOf("workflows", metadata.namespace,
  * Asks until the workflow has finished. The last answer stays while another selection loads.
  * @param {?Workflow} workflow
  * @param {{ name?: string, filter?: string, limit?: number }} selection
- * @returns {{ data?: Overview, error?: { code: number } }}
+ * @returns {{ data: Overview | undefined, error: { code: number } | undefined }}
  */
 export function useFiles(workflow, selection) {
   const phase = workflow?.status?.phase;
@@ -53,7 +53,7 @@ export function useFiles(workflow, selection) {
   });
   const last = useRef();
   last.current = source.data ?? last.current;
-  return { ...source, data: last.current };
+  return { data: last.current, error: source.error };
 }
 
 /** @param {Overview} overview */

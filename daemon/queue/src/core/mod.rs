@@ -228,7 +228,12 @@ impl Queue {
 
     /// Comes after [the journal](Self::may_have_unreported) of its node was read.
     pub(crate) fn remove_worker(&mut self, uid: &Uid, exit: Exit, now: Duration) {
-        let Some(Worker { node, mut holding, .. }) = self.workers.remove(uid) else { return };
+        let Some(Worker { node, mut holding, finished, is_dismissed, .. }) = self.workers.remove(uid) else {
+            return;
+        };
+        if finished == 1 && !is_dismissed {
+            self.pace.add_container(now);
+        }
         holding.retain(|id| self.tasks.all[*id].state == State::Leased(uid.clone()));
         if let Exit::Failed(why) = exit {
             holding.iter().for_each(|id| self.tasks.all[*id].runs_alone = true);

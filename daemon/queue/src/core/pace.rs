@@ -32,6 +32,11 @@ impl Pace {
         }
     }
 
+    /// A task has used its container up. However short such tasks are, each is worth a worker.
+    pub(super) fn add_container(&mut self, now: Duration) {
+        self.add(1, Duration::from_secs_f64(SECONDS_PER_WORKER), false, now);
+    }
+
     fn weight(&self, now: Duration) -> f64 {
         0.5_f64.powf(now.saturating_sub(self.measured).as_secs_f64() / HALF_LIFE_SECONDS)
     }

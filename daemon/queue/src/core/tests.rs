@@ -124,6 +124,14 @@ fn short_tasks_get_long_leases_and_few_workers_and_long_ones_a_worker_each() {
 }
 
 #[test]
+fn short_tasks_that_use_their_container_up_get_a_worker_each() {
+    let mut queue = opened(&"- ".repeat(100), 0);
+    queue.hear(&"a".into(), &Ask { finished: 1, finished_micros: 5000, ..Ask::default() }, Duration::ZERO);
+    queue.remove_worker(&"a".into(), Exit::Blameless, Duration::ZERO);
+    assert_eq!(queue.review(ready("ab"), Duration::ZERO).workers, 100);
+}
+
+#[test]
 fn workers_are_dismissed_when_idle_misplaced_suspended_or_outranked() {
     let is_dismissed = |surroundings: Surroundings, now| {
         let mut queue = opened("-", 0);
