@@ -115,7 +115,8 @@ fn short_tasks_get_long_leases_and_few_workers_and_long_ones_a_worker_each() {
     queue.hear(worker, &Ask { finished: 10, finished_micros: 40_000, ..Ask::default() }, Duration::ZERO);
     let holding = queue.lease(worker, Duration::ZERO);
     assert_eq!((holding.len(), queue.review(ready("ab"), Duration::ZERO).workers), (25, 2));
-    queue.hear(&"b".into(), &Ask { finished: 10, finished_micros: 40_000, ..Ask::default() }, Duration::ZERO);
+    queue.add_worker(&"c".into(), "c", "a".into(), BTreeSet::new());
+    queue.hear(&"c".into(), &Ask { finished: 10, finished_micros: 40_000, ..Ask::default() }, Duration::ZERO);
     assert_eq!(queue.review(ready("ab"), Duration::ZERO).workers, 3, "two warm workers allow up to four");
     let slow = running(holding[0], 5.0);
     queue.hear(worker, &slow, seconds(5.0));
