@@ -2,7 +2,7 @@
 
 use crate::digits::encode as base64;
 use crate::facts::Mark;
-use crate::journal::Cause;
+use crate::journal::{Cause, checksum};
 use std::time::Duration;
 
 /// How much of a failure's log the journal has.
@@ -55,7 +55,9 @@ impl Record<'_> {
                 format!("{},,{excerpt}:{key}:{attempt}", cause.word())
             }
         };
-        let journal = format!("+{hundredths},{attempt},{peak},{marks},{node}\n>{hundredths},{ending}:\n");
+        let line = format!(">{hundredths},{ending}:");
+        let sum = checksum(line.as_bytes());
+        let journal = format!("+{hundredths},{attempt},{peak},{marks},{node},{sum}\n{line}\n");
         let failure = if let End::Failed(cause) = self.end { Some(cause) } else { None };
         let log =
             (failure.is_some() || !log.is_empty()).then(|| format!(">{key} {attempt}\n{}\n<\n", base64(log)));

@@ -1,7 +1,8 @@
 //! The journal in which workers, and the batches of a Job, record how their tasks have ended.
 //!
 //! Each task that ends adds the line `>HUNDREDTHS,WHAT,SUFFIX,BASE64:KEY:END:`. A line may be repeated, or cut short.
-//! The line before it is `+FACTS`, which release 0.3.0 neither writes nor reads.
+//! The line before it is `+FACTS`, which release 0.3.0 neither writes nor reads. A worker adds `,CHECKSUM` to that, and a line that
+//! differs from its [`checksum`] is no record.
 //!
 //! | `WHAT` | `END` | `BASE64` |
 //! |---|---|---|
@@ -104,6 +105,15 @@ impl Cause {
     }
 }
 
+/// The fields of [`Facts`], which the checksum follows.
+const FACTS_FIELDS: usize = 5;
+
+/// Of a record's line, without its line break. It is 64-bit FNV-1a, since the program can use no crate.
+pub fn checksum(line: &[u8]) -> String {
+    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+    format!("{:016x}", line.iter().fold(0xcbf2_9ce4_8422_2325, step))
+}
+
 /// Divides a journal into lines, each with the facts before it, and reads their records. It leaves out what is still being
 /// written at the end.
 pub fn entries(journal: &[u8]) -> impl Iterator<Item = (&[u8], Option<Record>)> {
@@ -116,7 +126,10 @@ pub fn entries(journal: &[u8]) -> impl Iterator<Item = (&[u8], Option<Record>)> 
             return Some((rest.split_off(..first.len())?, Record::parse(first.trim_ascii_end())));
         };
         let facts = str::from_utf8(first[1..].trim_ascii_end()).ok().and_then(Facts::parse);
-        let record = Record::parse(second.trim_ascii_end()).map(|record| Record { facts, ..record });
+        let line = second.trim_ascii_end();
+        let stated = first.trim_ascii_end().split(|byte| *byte == b',').nth(FACTS_FIELDS);
+        let is_intact = stated.is_none_or(|stated| stated == checksum(line).as_bytes());
+        let record = Record::parse(line).filter(|_| is_intact).map(|record| Record { facts, ..record });
         Some((rest.split_off(..first.len() + second.len())?, record))
     })
 }

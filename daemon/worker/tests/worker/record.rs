@@ -50,3 +50,10 @@ fn a_failure_keeps_its_cause_and_log() {
         assert_eq!(Vec::from_iter(journal::logs(&entry.log)), [("key", 2, log.clone())]);
     }
 }
+
+#[test]
+fn an_edited_result_is_no_record() {
+    let entry = encode(writer::End::Packed { suffix: String::new(), content: b"yes".into() }, b"");
+    let edited = String::from_utf8(entry.journal).unwrap().replace("eWVz", "bm8h");
+    assert_eq!(Vec::from_iter(journal::entries(edited.as_bytes()).map(|(_, record)| record)), [None]);
+}

@@ -26,6 +26,10 @@ seq 2000 > run2/card
 run() { map -o sealed --volume sealed run2/card -- cat {input}; }
 ok run; gaggle volume put run1/card "sealed:tasks/$(gaggle volume ls -R sealed:tasks | grep -o '[0-9a-f]*/output/card')"
 ok run; says 'was changed in the volume' '1 done'; cmp run2/card sealed/card
+run() { map -o $1 --volume packed --param n=yes -- printf {n}; }
+ok run small; gaggle volume get packed:batches all; journal=$(find all -name '*.journal'); sed -i s/eWVz/bm8h/ $journal; grep bm8h $journal
+gaggle volume put $journal packed:${journal#all/}
+ok run anew; says '1 done'; is yes anew/n-yes
 "#;
 
 const WORKING_DIRECTORY: &str = r#"
