@@ -128,6 +128,9 @@ fn has_our_users(pid: u32) -> bool {
 
 /// The answer according to the layers. `None` if they cannot be read.
 async fn walk(overlay: &mut Option<Overlay>) -> Option<Option<Vec<Change>>> {
+    if let Some(changes) = overlay.as_ref()?.same_changes() {
+        return Some(Some(changes));
+    }
     let mut layers = overlay.take()?;
     let walked = tokio::task::spawn_blocking(move || (layers.changes(), layers));
     let (changes, layers) = walked.await.ok()?;

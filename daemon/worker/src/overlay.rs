@@ -9,17 +9,22 @@ mod mounts;
 use crate::protocol::Change;
 use std::collections::HashMap;
 use std::ffi::{CStr, CString, OsString, c_char, c_void};
-use std::fs::{self, File, Metadata};
+use std::fs::{self, DirEntry, File, Metadata};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 const MAX_ENTRIES: usize = 5000;
 const MAX_DEPTH: usize = 64;
 const MAX_CACHED: usize = 2 * MAX_ENTRIES;
+/// The entries of a walk that is remembered. Each keeps its directory open.
+const MAX_REMEMBERED: usize = 64;
+/// File times are coarse, so a change this soon after another could leave the same time.
+const TICK: Duration = Duration::from_millis(20);
 /// `O_DIRECTORY | O_NOFOLLOW`.
 const ONLY_DIRECTORY: i32 =
     if cfg!(any(target_arch = "aarch64", target_arch = "arm", target_arch = "powerpc64")) {
@@ -36,6 +41,23 @@ pub struct Overlay {
     /// The attributes of a directory that is opaque or renamed.
     attributes: [&'static CStr; 2],
     cache: HashMap<PathBuf, Option<Original>>,
+    /// The last walk, if it was short and nothing had just changed.
+    last: Option<Walk>,
+}
+
+/// An inode, and when it last changed in any way. For a directory, that includes its names.
+#[derive(Clone, Copy, Default, PartialEq)]
+struct Stamp(u64, Duration);
+
+impl Stamp {
+    fn of(file: &Metadata) -> Self {
+        Self(file.ino(), Duration::new(file.ctime().unsigned_abs(), file.ctime_nsec() as u32))
+    }
+
+    /// A file system with whole seconds never passes.
+    fn is_older(self, than: Duration) -> bool {
+        self.1.subsec_nanos() != 0 && self.1 + TICK < than
+    }
 }
 
 /// What the image has at a path.
@@ -52,6 +74,9 @@ struct Walk {
     changes: Vec<Change>,
     entries: usize,
     is_cut_short: bool,
+    /// Each from before it was read.
+    root: Stamp,
+    seen: Vec<(DirEntry, Stamp)>,
 }
 
 impl Overlay {
@@ -80,7 +105,16 @@ impl Overlay {
         } else {
             return Err(unsupported("only root can read the overlay's attributes"));
         };
-        Ok(Self { upper: File::open(upper)?, lower, attributes, cache: HashMap::new() })
+        Ok(Self { upper: File::open(upper)?, lower, attributes, cache: HashMap::new(), last: None })
+    }
+
+    /// The last [`Self::changes`], if a few system calls show that they still hold.
+    pub fn same_changes(&self) -> Option<Vec<Change>> {
+        let Walk { changes, root, seen, .. } = self.last.as_ref()?;
+        let has =
+            |file: io::Result<Metadata>, stamp: &Stamp| file.is_ok_and(|file| Stamp::of(&file) == *stamp);
+        (has(self.upper.metadata(), root) && seen.iter().all(|(entry, stamp)| has(entry.metadata(), stamp)))
+            .then(|| changes.clone())
     }
 
     /// `None` if there are too many.
@@ -88,10 +122,16 @@ impl Overlay {
         if self.cache.len() > MAX_CACHED {
             self.cache.clear();
         }
-        let mut walk = Walk::default();
+        self.last = None;
+        let began = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let mut walk = Walk { root: Stamp::of(&self.upper.metadata()?), ..Walk::default() };
         let root = self.original(Path::new(""), &Vec::from_iter(0..self.lower.len()))?;
         self.visit(&self.upper.try_clone()?, Path::new(""), root, &mut walk)?;
-        Ok((!walk.is_cut_short).then_some(walk.changes))
+        let changes = (!walk.is_cut_short).then(|| walk.changes.clone());
+        let is_settled =
+            walk.root.is_older(began) && walk.seen.iter().all(|(_, stamp)| stamp.is_older(began));
+        self.last = Some(walk).filter(|walk| is_settled && walk.entries == walk.seen.len());
+        Ok(changes)
     }
 
     /// Adds a directory of the upper layer and what is below it. `path` is relative to the root.
@@ -119,12 +159,15 @@ impl Overlay {
             let entry = entry?;
             let path = path.join(entry.file_name());
             let original = self.original(&path, &layers)?;
-            if entry.file_type()?.is_dir() {
-                let inner = File::options().read(true).custom_flags(ONLY_DIRECTORY).open(entry.path())?;
+            let (file, place) = (entry.metadata()?, entry.path());
+            if walk.seen.len() < MAX_REMEMBERED {
+                walk.seen.push((entry, Stamp::of(&file)));
+            }
+            if file.is_dir() {
+                let inner = File::options().read(true).custom_flags(ONLY_DIRECTORY).open(place)?;
                 self.visit(&inner, &path, original, walk)?;
                 continue;
             }
-            let file = entry.metadata()?;
             let times = [file.mtime(), file.mtime_nsec(), file.ctime(), file.ctime_nsec()];
             let version = hash((file.ino(), access(&file), file.len(), times));
             let is_added = original.is_none() && !is_whiteout(&file);

@@ -70,3 +70,23 @@ fn a_deep_tree_or_another_file_system_gives_no_list() {
     assert_eq!(overlay(dir.path(), &[&deep]).changes().unwrap(), None);
     assert!(Overlay::from_table(b"1 0 0:1 / / rw - ext4 a rw\n").is_err());
 }
+
+#[test]
+fn the_last_walk_holds_until_anything_changes() {
+    let edits: [fn(&Path) -> io::Result<()>; 5] = [
+        |upper| fs::write(upper.join("b"), ""),
+        |upper| fs::write(upper.join("etc/deep/b"), ""),
+        |upper| fs::write(upper.join("etc/deep/a"), ""),
+        |upper| fs::remove_file(upper.join("etc/deep/a")),
+        |upper| fs::set_permissions(upper.join("etc"), PermissionsExt::from_mode(0o1700)),
+    ];
+    for edit in edits {
+        let dir = tempfile::tempdir().unwrap();
+        let mut overlay = overlay(dir.path(), &["top/etc/deep/a", "a b/upper/etc/deep/a"]);
+        std::thread::sleep(2 * TICK);
+        let changes = overlay.changes().unwrap();
+        assert!(changes.is_some() && overlay.same_changes() == changes);
+        edit(&dir.path().join("a b/upper")).unwrap();
+        assert_eq!(overlay.same_changes(), None);
+    }
+}
