@@ -69,6 +69,7 @@ pub(super) fn scale(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures>
     if let Some((seconds, sent)) = remote {
         figures.extend([
             ("over XRootD, speed-up", alone / seconds),
+            ("  speed of the first run relative to that", seconds / first.0),
             ("  bytes sent, in % of the dataset", sent),
         ]);
     }

@@ -3,6 +3,7 @@
 mod in_place;
 mod packages;
 mod queue;
+mod xargs;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
@@ -76,6 +77,10 @@ enum Part {
     Many,
     /// 1,000 tiny tasks on three nodes and then on `--nodes`.
     Wide,
+    /// 120 uproot tasks on three nodes, beside `xargs`.
+    Uproot,
+    /// Large results, large logs, long tasks, a kubeconfig and `--local`, each beside `xargs`.
+    Shapes,
     /// uproot reads 3 of 100 branches on a node without a copy.
     Branches,
     /// The scale model: uproot reads 5 of 100 branches in place, on one node and on four.
@@ -100,6 +105,8 @@ pub(crate) fn main(arguments: Arguments) -> Result<()> {
             Part::Tiny => (3, tiny),
             Part::Many => (3, queue::many),
             Part::Wide => (arguments.nodes.into(), queue::wide),
+            Part::Uproot => (3, xargs::uproot),
+            Part::Shapes => (3, xargs::shapes),
             Part::Branches => (3, branches),
             Part::Scale => (4, in_place::scale),
             Part::Whole => (1, in_place::whole),
