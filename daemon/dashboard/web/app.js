@@ -153,6 +153,8 @@ function SignedIn({ leave }) {
 function show(refusal) {
   const leave = (error) => {
     signOut();
+    // For the page after a reload.
+    sessionStorage.setItem("refusal", error?.message ?? "");
     show(error);
   };
   const page = session()
@@ -164,7 +166,7 @@ function show(refusal) {
 /** A link's key is in the fragment, which a browser does not send. It is removed from the address at once. */
 async function start() {
   const key = usesLink && /^#key=(.*)/.exec(location.hash)?.[1];
-  if (!key) return show();
+  if (!key) return show({ message: sessionStorage.getItem("refusal") });
   history.replaceState(null, "", "#/");
   show(await signIn(key).catch((error) => error));
 }

@@ -32,9 +32,10 @@ export function duration(ms) {
 export const age = (time) => (time ? duration(Date.now() - new Date(time)).split(" ")[0] : "");
 export const ago = (time) => time && `${age(time)} ago`;
 
-/** How long a workflow or task ran, or has been running. */
-export function runTime({ startedAt, finishedAt }) {
-  return startedAt ? duration((finishedAt ? Date.parse(finishedAt) : Date.now()) - Date.parse(startedAt)) : "";
+/** How long a workflow or task ran, or has been running. A retried workflow has its earlier time. */
+export function runTime({ startedAt, finishedAt, earlierSeconds = 0 }) {
+  const end = finishedAt ? Date.parse(finishedAt) : Date.now();
+  return startedAt ? duration(end - Date.parse(startedAt) + earlierSeconds * 1000) : "";
 }
 
 export const number = (amount) => amount.toLocaleString("en");

@@ -7,8 +7,6 @@ use std::time::Duration;
 
 /// Tasks of one run. A cluster's volumes could not hold the results of more.
 pub(crate) const MAX_TASKS: usize = 100_000;
-/// The least memory that `--memory auto` gives a task.
-pub(crate) const MIN_AUTO_BYTES: u64 = 128 << 20;
 
 pub(crate) struct Spec {
     pub sources: Sources,

@@ -1,7 +1,7 @@
 //! What has become of each task of a run, from its roster, its journals and its pool. Pure.
 
 use crate::volume::node_and_round;
-use gaggle_worker::journal::{Cause, End, Record};
+use gaggle_worker::journal::{Cause, End, Failure, Record};
 use gaggle_worker::roster::Member;
 use gaggle_workflow::overview::{Overview, Place, Row, Selection, State};
 use gaggle_workflow::pool::{Running, TaskList};
@@ -42,6 +42,12 @@ impl Board {
         Some(&self.tasks[*self.by_key.get(key)?])
     }
 
+    /// The names of the tasks that run in this Workflow, by key.
+    pub(crate) fn titles(&self) -> HashMap<String, String> {
+        let listed = self.tasks.iter().map(|(member, _)| member).filter(|member| member.is_listed);
+        listed.map(|member| (member.key.clone(), member.title.clone())).collect()
+    }
+
     /// Records may come in any order, and more than once.
     pub(crate) fn note(&mut self, writer: &Arc<str>, Record { key, took, end, facts }: Record) {
         let Some(index) = self.by_key.get(&key) else { return };
@@ -49,6 +55,7 @@ impl Board {
         let outcome = match end {
             End::Packed { suffix, .. } => Outcome::Succeeded(Some(suffix)),
             End::Stored => Outcome::Succeeded(None),
+            End::Failed(Failure { cause: Cause::Outgrown, .. }) => return,
             End::Failed(_) if node_and_round(writer).is_none_or(|(_, round)| round != self.round) => return,
             End::Failed(failure) => Outcome::Failed(failure.cause),
         };

@@ -3,6 +3,7 @@
 use crate::board::{Board, task_directory};
 use crate::run::locked;
 use crate::volume::{Directory, Error, ReadRange};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use gaggle_sched::state::{Key, View};
 use gaggle_worker::journal::{End, Record};
 use gaggle_worker::settings::MAX_LOG_BYTES;
@@ -71,6 +72,28 @@ impl Reader {
             return Ok(None);
         };
         own.content(&name, MAX_LOG_BYTES as u64).await
+    }
+
+    /// The lines of all attempts that have ended in this Workflow, each after its task's name, as in the log of a worker.
+    pub async fn logs(
+        &self,
+        workflow: &Key,
+    ) -> Result<Option<impl Stream<Item = Result<Vec<u8>, Error>> + use<>>, Error> {
+        let Some((_, read, _)) = self.catch_up(workflow).await? else { return Ok(None) };
+        let Some((board, directory)) = &*read else { return Ok(None) };
+        let titles = board.titles();
+        let name_lines = move |(key, text): (String, Vec<u8>)| {
+            let title = titles.get(&key).unwrap_or(&key).as_bytes();
+            let lines = text.split_inclusive(|byte| *byte == b'\n');
+            lines
+                .flat_map(|line| [title, b": ", line.strip_suffix(b"\n").unwrap_or(line), b"\n"])
+                .flatten()
+                .copied()
+                .collect()
+        };
+        let directory = directory.again();
+        let logs = stream::iter(directory.writers()).flat_map(move |writer| directory.logs(&writer));
+        Ok(Some(logs.map_ok(name_lines)))
     }
 
     /// The content of a result that is in a journal.

@@ -3,7 +3,7 @@
 
 use crate::core::{Node, Queue, Uid};
 use crate::volume::InputId;
-use gaggle_sched::scheduler::AVOID_NODES;
+use gaggle_sched::scheduler::{AVOID_NODES, quantity};
 use gaggle_sched::state::{Key, Object};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::AtomicBool;
@@ -58,7 +58,10 @@ impl Run {
     pub(crate) fn add_worker(&self, key: &Key, pod: &Object) {
         locked(&self.workers).entry(pod.uid().into()).or_insert_with_key(|uid| {
             let node = Node::from(pod.node().unwrap_or_default());
-            locked(&self.queue).add_worker(uid, &key.name, node.clone(), avoided_by(pod));
+            let limit = pod.value()["spec"]["containers"][0]["resources"]["limits"]["memory"].as_str();
+            let memory =
+                limit.and_then(|limit| quantity::units(limit).ok()?.try_into().ok()).unwrap_or(u64::MAX);
+            locked(&self.queue).add_worker(uid, &key.name, node.clone(), avoided_by(pod), memory);
             (key.clone(), node)
         });
     }

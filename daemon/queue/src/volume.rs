@@ -1,7 +1,7 @@
 //! A submission's directory in its volume: the parts of its task list, where their inputs are, and its journals.
 
 use crate::core::{Home, Listed, Node};
-use futures::TryStreamExt;
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use gaggle_base::pods::ByteStream;
 use gaggle_sched::controller::node::PEER;
 use gaggle_sched::state::{Key, Resource, Store, View};
@@ -9,7 +9,7 @@ use gaggle_sched::storage::{Extent, Inode, Name, NodeId, Records, pieces_of};
 use gaggle_worker::journal::{self, Record};
 use gaggle_worker::list::{self, Place};
 use gaggle_worker::paths;
-use gaggle_workflow::pool::TaskList;
+use gaggle_workflow::pool::{OUT_OF_REACH, TaskList};
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
@@ -34,7 +34,7 @@ pub type ReadRange = Arc<dyn Fn(Vec<Extent>, Range<u64>) -> ByteStream + Send + 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// No node that is on has a piece of this file.
-    #[error("cannot read {0}: {1}; switch on the nodes that store it")]
+    #[error("cannot read {0}: {1}; {OUT_OF_REACH}")]
     Unreadable(String, io::Error),
     /// This file is malformed, or too large.
     #[error("{0} is damaged; repeat the command")]
@@ -58,6 +58,13 @@ pub(crate) struct Directory {
 pub(crate) fn node_and_round(writer: &str) -> Option<(Node, u32)> {
     let (node, round) = writer.rsplit_once('.')?;
     Some((node.into(), round.parse().ok()?))
+}
+
+/// The whole entries at the start of a part of a file of logs, and the bytes up to the end of the last.
+fn log_entries(bytes: &[u8]) -> (impl Iterator<Item = &[u8]>, usize) {
+    let used = bytes.iter().rposition(|byte| *byte == b'<').map_or(0, |last| last + 1);
+    let entries = bytes[..used].split_inclusive(|byte| *byte == b'<');
+    (entries.filter_map(|entry| Some(&entry[entry.iter().rposition(|byte| *byte == b'>')?..])), used)
 }
 
 impl Directory {
@@ -183,16 +190,33 @@ impl Directory {
         let head = format!(">{key} {attempt}\n");
         let mut log = Vec::new();
         self.scan(format!("{writer}{}", paths::LOGS), |bytes| {
-            let entries = bytes.split_inclusive(|byte| *byte == b'<').filter(|entry| entry.ends_with(b"<"));
-            let own = entries.clone().filter_map(|entry| {
-                let entry = &entry[entry.iter().rposition(|byte| *byte == b'>')?..];
-                entry.starts_with(head.as_bytes()).then(|| journal::logs(entry).next())?
-            });
-            own.for_each(|(.., text)| log = text);
-            entries.map(<[u8]>::len).sum()
+            let (entries, used) = log_entries(bytes);
+            let own = entries.filter(|entry| entry.starts_with(head.as_bytes()));
+            own.flat_map(journal::logs).for_each(|(.., text)| log = text);
+            used
         })
         .await?;
         Ok(log)
+    }
+
+    /// The key and the text of each log of a node.
+    pub(crate) fn logs(&self, writer: &str) -> impl Stream<Item = Result<(String, Vec<u8>), Error>> + use<> {
+        let name = format!("{writer}{}", paths::LOGS);
+        let chunks = (self.read)(self.file(&name).map(|file| file.extents).unwrap_or_default(), 0..u64::MAX);
+        let mut rest = Vec::new();
+        let split = move |chunk: io::Result<Vec<u8>>| {
+            rest.extend(chunk.map_err(|error| Error::Unreadable(name.clone(), error))?);
+            let (entries, used) = log_entries(&rest);
+            let logs =
+                Vec::from_iter(entries.flat_map(journal::logs).map(|(key, _, text)| Ok((key.into(), text))));
+            rest.drain(..used);
+            if rest.len() > MAX_RECORD_BYTES {
+                Err(Error::Damaged(name.clone()))
+            } else {
+                Ok(stream::iter(logs))
+            }
+        };
+        chunks.map(split).try_flatten()
     }
 
     /// Shows `take` what a file has gained. It returns how many of those bytes it has used.

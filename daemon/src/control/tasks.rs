@@ -1,6 +1,7 @@
 //! The subresource `workflows/tasks`: the tasks of a run of `gaggle map`, and their logs. A result's path is below
 //! `workflows/artifacts`, so it takes the same right as other outputs.
 
+use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::routing::get;
 use axum::{Json, Router};
@@ -19,6 +20,7 @@ pub(crate) fn routes(reader: Reader) -> Router {
     Router::new()
         .route(&format!("{WORKFLOW}/tasks"), get(overview))
         .route(&format!("{WORKFLOW}/tasks/running"), get(running))
+        .route(&format!("{WORKFLOW}/tasks/log"), get(logs))
         .route(&format!("{WORKFLOW}/tasks/{{key}}/log"), get(log))
         .route(&format!("{WORKFLOW}/artifacts/tasks/{{key}}"), get(packed))
         .with_state(reader)
@@ -38,6 +40,11 @@ async fn running(
     Path((namespace, name)): Path<(String, String)>,
 ) -> Answer<Json<Vec<Running>>> {
     found(Ok(reader.running(&Key::new(WORKFLOWS, namespace, &name))), &name, "list of tasks").map(Json)
+}
+
+async fn logs(State(reader): State<Reader>, Path((namespace, name)): Path<(String, String)>) -> Answer<Body> {
+    found(reader.logs(&Key::new(WORKFLOWS, namespace, &name)).await, &name, "list of tasks")
+        .map(Body::from_stream)
 }
 
 async fn log(

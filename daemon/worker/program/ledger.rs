@@ -3,7 +3,6 @@
 //! A lease waits, runs, is finished, is being committed, and has ended. It is forgotten once the leader knows that.
 
 use crate::container::Condition;
-use crate::journal::Cause;
 use crate::list::Task;
 use crate::protocol::{Ask, Begun, Ended, Lease, Reply};
 use crate::record::Entry;
@@ -295,8 +294,7 @@ impl Ledger {
             state = self.wait(state, left);
         }
         let split = |Finished { lease, entry, .. }| {
-            let lacked_memory = entry.failure == Some(Cause::Memory);
-            (Ended { lease, has_succeeded: entry.failure.is_none(), lacked_memory }, entry)
+            (Ended { lease, failure: entry.failure, peak_bytes: entry.peak_bytes }, entry)
         };
         let (committing, entries) = mem::take(&mut state.finished).into_iter().map(split).unzip();
         state.committing = committing;

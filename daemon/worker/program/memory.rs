@@ -9,22 +9,29 @@ pub struct Memory {
     events: PathBuf,
     statistics: PathBuf,
     kills: Option<u64>,
+    pub limit_bytes: Option<u64>,
 }
 
 impl Memory {
     pub fn find() -> Self {
         let first_version = Path::new(CGROUPS).join("memory");
-        let (group, events) = if first_version.is_dir() {
-            (first_version, "memory.oom_control")
+        let (group, events, limit) = if first_version.is_dir() {
+            (first_version, "memory.oom_control", "memory.limit_in_bytes")
         } else {
             // Without a cgroup namespace, the container sees the whole tree.
             let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
             let own = own.lines().find_map(|line| line.strip_prefix("0::/"));
             let own = own.map(|path| Path::new(CGROUPS).join(path)).filter(|group| group.is_dir());
-            (own.unwrap_or(CGROUPS.into()), "memory.events")
+            (own.unwrap_or(CGROUPS.into()), "memory.events", "memory.max")
         };
-        let mut memory =
-            Self { events: group.join(events), statistics: group.join("memory.stat"), kills: None };
+        let limit_bytes =
+            fs::read_to_string(group.join(limit)).ok().and_then(|text| text.trim().parse().ok());
+        let mut memory = Self {
+            events: group.join(events),
+            statistics: group.join("memory.stat"),
+            kills: None,
+            limit_bytes,
+        };
         memory.has_new_kills();
         memory
     }

@@ -30,8 +30,9 @@ pub struct Record<'a> {
 pub struct Entry {
     /// `None` if it has succeeded.
     pub failure: Option<Cause>,
+    pub peak_bytes: Option<u64>,
     pub journal: Vec<u8>,
-    /// Empty if a task that has succeeded printed nothing.
+    /// Empty if a task that has succeeded printed nothing, and if the attempt is made again.
     pub log: Vec<u8>,
 }
 
@@ -59,8 +60,8 @@ impl Record<'_> {
         let sum = checksum(line.as_bytes());
         let journal = format!("+{hundredths},{attempt},{peak},{marks},{node},{sum}\n{line}\n");
         let failure = if let End::Failed(cause) = self.end { Some(cause) } else { None };
-        let log =
-            (failure.is_some() || !log.is_empty()).then(|| format!(">{key} {attempt}\n{}\n<\n", base64(log)));
-        Entry { failure, journal: journal.into(), log: log.unwrap_or_default().into() }
+        let has_log = failure.map_or(!log.is_empty(), |cause| cause != Cause::Outgrown);
+        let log = if has_log { format!(">{key} {attempt}\n{}\n<\n", base64(log)) } else { String::new() };
+        Entry { failure, peak_bytes: self.peak_bytes, journal: journal.into(), log: log.into() }
     }
 }

@@ -129,7 +129,10 @@ impl Runner {
         Ok(match observed.failure.or_else(|| self.check_output(attempt, &had)) {
             Some(Cause::Timeout) => Err(Cause::Timeout),
             failure if has_kills && (failure.is_some() || !self.settings.allows_oom_kills) => {
-                Err(Cause::Memory)
+                let outgrown =
+                    self.memory.limit_bytes.filter(|limit| Some(*limit) < self.settings.most_memory);
+                attempt.peak_bytes = outgrown.or(attempt.peak_bytes);
+                Err(if outgrown.is_some() { Cause::Outgrown } else { Cause::Memory })
             }
             Some(cause) => Err(cause),
             None => {

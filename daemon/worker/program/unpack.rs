@@ -1,7 +1,8 @@
 //! Gives the reduce step the results of its own submission. The client cannot know beforehand which will be in a journal.
 
 use crate::journal::{self, End};
-use crate::paths::{self, JOURNAL, PACKED, RESULTS, SUBMISSION, TASK};
+use crate::paths::{self, JOURNAL, PACKED, PATTERNS, RESULTS, SUBMISSION, TASK};
+use crate::settings::FAILED_VARIABLE;
 use crate::{list, tree};
 use std::collections::HashMap;
 use std::env;
@@ -13,8 +14,11 @@ use std::path::Path;
 
 /// Each task gets `KEY` in [`PACKED`]: a directory with its result, or a link to the one in the volume.
 pub fn run() -> io::Result<()> {
-    let expected: usize =
-        env::args().nth(2).and_then(|word| word.parse().ok()).ok_or(io::ErrorKind::InvalidInput)?;
+    let number =
+        |word: Option<String>| word.and_then(|word| word.parse().ok()).ok_or(io::ErrorKind::InvalidInput);
+    let expected: usize = number(env::args().nth(2))?;
+    let patterns = fs::read_to_string(env::args().nth(3).ok_or(io::ErrorKind::InvalidInput)?)?;
+    let failed: usize = number(env::var(FAILED_VARIABLE).ok())?;
     let submission = Path::new(SUBMISSION);
     let mut outputs = outputs(submission)?;
     // A command that finishes another's upload lists only the tasks that it has too.
@@ -26,6 +30,15 @@ pub fn run() -> io::Result<()> {
         let mut file = BufReader::new(File::open(submission.join(name))?);
         let mut line = Vec::new();
         while file.read_until(b'\n', &mut line)? > 0 {
+            // The facts have the checksum of the line that follows.
+            if line
+                .trim_ascii_end()
+                .rsplit(|byte| *byte == b'\n')
+                .next()
+                .is_some_and(|last| last.starts_with(b"+"))
+            {
+                continue;
+            }
             for record in journal::entries(&line).filter_map(|(_, record)| record) {
                 let Some(output) = outputs.get(&record.key) else { continue };
                 let directory = Path::new(PACKED).join(&record.key);
@@ -43,10 +56,22 @@ pub fn run() -> io::Result<()> {
             line.clear();
         }
     }
-    match outputs.len() + unlisted {
-        0 => Ok(()),
-        count => Err(io::Error::other(format!("{count} of them are in no journal"))),
+    let missing = outputs.len() + unlisted;
+    if missing != failed || unlisted > 0 {
+        return Err(io::Error::other(format!(
+            "{missing} of them are in no journal, and {failed} have failed"
+        )));
     }
+    let has_failed = |pattern: &&str| {
+        pattern
+            .strip_prefix(PACKED)
+            .and_then(|rest| rest.split('/').nth(1))
+            .is_some_and(|key| outputs.contains_key(key))
+    };
+    fs::write(
+        PATTERNS,
+        Vec::from_iter(patterns.split_whitespace().filter(|it| !has_failed(it))).join(" ") + "\n",
+    )
 }
 
 /// The `{output}` of each task, without [`TASK`], by key.

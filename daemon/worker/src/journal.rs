@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | `packed` | `ok` | The result: the file `{output}SUFFIX` |
 //! | `stored` | `ok` | Empty. The result is in the task's directory |
-//! | An exit code, `late`, `empty`, `misplaced`, `memory` or `unfinished` | The attempt, from 0 | The end of the log |
+//! | An exit code, `late`, `empty`, `misplaced`, `memory`, `outgrown` or `unfinished` | The attempt, from 0 | The end of the log |
 
 use crate::digits::decode;
 use crate::facts::Facts;
@@ -67,16 +67,19 @@ pub enum Cause {
     Misplaced,
     /// The kernel has killed one of its processes for lack of memory.
     Memory,
+    /// The same, in a worker that is not of the largest size. The attempt is made again, and the peak in its facts is that size.
+    Outgrown,
     /// A background process has outlasted the command.
     Unfinished,
 }
 
 /// What a journal calls the causes other than an exit code.
-const CAUSES: [(Cause, &str); 5] = [
+const CAUSES: [(Cause, &str); 6] = [
     (Cause::Timeout, "late"),
     (Cause::NoOutput, "empty"),
     (Cause::Misplaced, "misplaced"),
     (Cause::Memory, "memory"),
+    (Cause::Outgrown, "outgrown"),
     (Cause::Unfinished, "unfinished"),
 ];
 
@@ -89,6 +92,12 @@ impl Cause {
         }
     }
 
+    /// The reverse of [`Self::word`].
+    pub fn parse(word: &str) -> Option<Self> {
+        let named = CAUSES.iter().find(|(_, own)| *own == word).map(|(cause, _)| *cause);
+        named.or_else(|| word.parse().ok().map(Self::Exit))
+    }
+
     /// The sentence for users.
     pub fn message(self) -> String {
         match self {
@@ -98,6 +107,7 @@ impl Cause {
             Self::NoOutput => "the command wrote nothing to its {output}".into(),
             Self::Misplaced => "the command printed nothing, and its new files would be lost; write them to {output}".into(),
             Self::Memory => "a process ran out of memory and was killed".into(),
+            Self::Outgrown => "it ran out of memory, and runs again with more".into(),
             Self::Unfinished => {
                 "a background process was still running after 10 s; end the command with wait, or kill the process".into()
             }
@@ -145,19 +155,22 @@ pub fn logs(file: &[u8]) -> impl Iterator<Item = (&str, u32, Vec<u8>)> {
 }
 
 impl Record {
+    /// Whether it is no end of an attempt, since that is [made again](Cause::Outgrown).
+    pub fn is_outgrown(&self) -> bool {
+        matches!(&self.end, End::Failed(failure) if failure.cause == Cause::Outgrown)
+    }
+
     /// `None` unless the line is whole.
     fn parse(line: &[u8]) -> Option<Self> {
         let line = str::from_utf8(line).ok()?.strip_prefix('>')?.strip_suffix(':')?;
         let [fields, key, end] = line.split(':').collect::<Vec<_>>().try_into().ok()?;
         let [hundredths, what, suffix, digits] = fields.split(',').collect::<Vec<_>>().try_into().ok()?;
         let bytes = decode(&digits.replace(' ', ""))?;
-        let named = CAUSES.iter().find(|(_, word)| *word == what).map(|(cause, _)| *cause);
-        let cause = named.or_else(|| what.parse().ok().map(Cause::Exit));
         let is_name = !suffix.contains(['/', '\0']);
         let end = match (what, end) {
             ("packed", "ok") if is_name => End::Packed { suffix: suffix.into(), content: bytes },
             ("stored", "ok") => End::Stored,
-            _ => End::Failed(Failure { cause: cause?, attempt: end.parse().ok()?, log: bytes }),
+            _ => End::Failed(Failure { cause: Cause::parse(what)?, attempt: end.parse().ok()?, log: bytes }),
         };
         Some(Self {
             key: key.into(),

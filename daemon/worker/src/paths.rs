@@ -25,6 +25,8 @@ pub const RESULTS: &str = "/gaggle/tasks";
 pub const SUBMISSION: &str = "/gaggle/batch";
 /// Where the reduce step has the results that are in journals.
 pub const PACKED: &str = "/gaggle/packed";
+/// Where it has the patterns of the results, without those of failed tasks.
+pub const PATTERNS: &str = "/gaggle/packed/patterns";
 /// The values of `--env`, as lines of `export NAME='VALUE'`.
 pub const VARIABLES: &str = "/gaggle/variables";
 

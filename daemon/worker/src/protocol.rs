@@ -3,7 +3,8 @@
 //! An [`Ask`] states all that the worker holds. So it can be repeated after a lost answer, and tells a new leader what the old
 //! one knew.
 
-use crate::wire::record;
+use crate::journal::Cause;
+use crate::wire::{Wire, record};
 
 /// The largest request or answer.
 pub const MAX_MESSAGE_BYTES: usize = 4 << 20;
@@ -26,10 +27,20 @@ record! {
     pub struct Ended {
         /// Which.
         pub lease: Lease,
-        /// Whether it has a result.
-        pub has_succeeded: bool,
-        /// Whether it has failed because the kernel killed one of its processes.
-        pub lacked_memory: bool,
+        /// `None` if it has a result.
+        pub failure: Option<Cause>,
+        /// As in its [facts](crate::facts::Facts::peak_bytes).
+        pub peak_bytes: Option<u64>,
+    }
+}
+
+impl Wire for Cause {
+    fn write_content(&self, to: &mut Vec<u8>) {
+        self.word().write_content(to);
+    }
+
+    fn from_content(content: &[u8]) -> Option<Self> {
+        Self::parse(str::from_utf8(content).ok()?)
     }
 }
 

@@ -14,6 +14,8 @@ record! {
         pub timeout_seconds: Option<u64>,
         /// A command that exits with 0 is done even if the kernel has killed one of its processes.
         pub allows_oom_kills: bool,
+        /// With `--memory auto`, the bytes of the largest workers.
+        pub most_memory: Option<u64>,
         /// After a failure no task begins until the leader has heard of it, so that few run beyond `--max-fails`.
         pub counts_failures: bool,
         /// The usual libraries are told to start `$GAGGLE_CPUS` threads.
@@ -27,11 +29,13 @@ record! {
     }
 }
 
-/// The argument with which the program only fills [`PACKED`](crate::paths::PACKED) with the results of its submission. Their number
-/// follows.
+/// The argument with which the program only fills [`PACKED`](crate::paths::PACKED) with the results of its submission. The number
+/// of its tasks follows, and the file with the patterns of all results.
 pub const UNPACK: &str = "unpack";
 
 /// The variable with the name of the worker's node.
 pub const NODE_VARIABLE: &str = "GAGGLE_NODE";
 /// The variable with the name of its Workflow.
 pub const SUBMISSION_VARIABLE: &str = "GAGGLE_RUN";
+/// The variable that tells [`UNPACK`] how many tasks have failed.
+pub const FAILED_VARIABLE: &str = "GAGGLE_FAILED";

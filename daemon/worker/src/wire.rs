@@ -126,11 +126,12 @@ pub(crate) use record;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::journal::Cause;
     use crate::protocol::{Ask, Begun, Change, Ended, Lease, Reply};
 
     fn ask() -> Ask {
         let lease = Lease { part: 1, offset: 20, attempt: 3 };
-        let ended = vec![Ended { lease, has_succeeded: true, lacked_memory: false }];
+        let ended = vec![Ended { lease, failure: Some(Cause::Memory), peak_bytes: Some(7) }];
         Ask { holding: vec![lease; 2], ended, running: Some(Begun { lease, micros: 0 }), ..Ask::default() }
     }
 

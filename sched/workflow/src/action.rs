@@ -2,6 +2,7 @@
 
 use crate::limits::MAX_VALUE_BYTES;
 use crate::names;
+use crate::pool;
 use crate::record::{Kind, Node, Phase, Records, Run};
 use crate::spec::{items, text};
 use crate::status;
@@ -201,8 +202,9 @@ fn retry(records: Records, run: &mut Run, restart: &str, now: i64) -> Result<Vec
         run.totals.replace(Some(node), None);
         writes.push(Write::delete(records.node_key(&node.path), Expect::Present));
     }
-    let Run { retries, outputs, totals, .. } = std::mem::take(run);
-    *run = Run { started: now, retries: retries + 1, outputs, totals, ..Run::default() };
+    let Run { retries, outputs, totals, started, finished, earlier_seconds, .. } = std::mem::take(run);
+    let earlier_seconds = Some(earlier_seconds.unwrap_or(0) + (finished.unwrap_or(now) - started) / 1000);
+    *run = Run { started: now, retries: retries + 1, earlier_seconds, outputs, totals, ..Run::default() };
     Ok(writes)
 }
 
@@ -226,6 +228,8 @@ fn stale_paths<'a>(
         node.after.iter().chain(hooked).for_each(|path| followers.entry(path).or_default().push(node));
         if !restart.is_empty() && matches(records, node, restart)? {
             dropped.push(&**node);
+            reopened.extend(lineage(node));
+        } else if pool::is_excused(node) {
             reopened.extend(lineage(node));
         } else if lineage(node).all(|node| !matches!(node.phase, Phase::Succeeded | Phase::Skipped)) {
             // Attempts count from the first again.

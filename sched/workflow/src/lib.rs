@@ -17,6 +17,7 @@ pub mod names;
 pub mod overview;
 pub mod pool;
 pub mod record;
+pub mod sizing;
 pub mod spec;
 pub mod status;
 pub mod submit;

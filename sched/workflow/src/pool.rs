@@ -3,7 +3,8 @@
 //! The queue is in the leader's memory. It reads a [`Pool`], and writes its [`Demand`] and finally its report.
 
 use crate::names::{PODS, owning_workflow};
-use crate::record::{Node, Records};
+use crate::record::{Node, Phase, Records};
+use crate::sizing::Sizes;
 use crate::task::Report;
 use gaggle_sched::state::{Key, Object, Store, Write};
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,35 @@ pub const STEP: &str = "tasks";
 pub(crate) const PATH: &str = "[0].tasks";
 /// The message of a pool that has reached [`TaskList::max_fails`].
 pub const MAX_FAILS_REACHED: &str = "--max-fails is reached";
+/// The message of a worker whose node does not answer, or has ended its pod.
+pub const LOST: &str = "it was lost, and its tasks started again";
+/// Ends the message of a pool whose queue cannot read one of its files.
+pub const OUT_OF_REACH: &str = "switch on the nodes that store it, or repeat the command";
+/// The output of a pool that has the key of the reduce step.
+pub const KEY_OUTPUT: &str = "key";
+/// The output of a pool that has the number of failed tasks, which the reduce step does without.
+pub const FAILED_OUTPUT: &str = "failed";
+/// The digits of a [partial key](reduce_key) that count the failed tasks.
+const COUNT_DIGITS: usize = 5;
+
+/// The key of a reduce step that lacks so many tasks. `whole` is its key with all of them.
+pub fn reduce_key(whole: &str, failed: usize) -> String {
+    if failed == 0 { whole.into() } else { format!("{}{failed:0COUNT_DIGITS$x}", stem(whole)) }
+}
+
+/// Whether `key` is a [`reduce_key`] of `whole`.
+pub fn is_reduce_key(whole: &str, key: &str) -> bool {
+    whole == key || whole.len() > COUNT_DIGITS && stem(whole) == stem(key)
+}
+
+fn stem(key: &str) -> &str {
+    key.get(..key.len().saturating_sub(COUNT_DIGITS)).unwrap_or(key)
+}
+
+/// Whether this is a pool that has failed, and whose Workflow goes on nevertheless.
+pub(crate) fn is_excused(node: &Node) -> bool {
+    node.workers.is_some() && node.phase == Phase::Failed && !node.outputs.parameters.is_empty()
+}
 
 /// Where a pool's tasks are.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +67,12 @@ pub struct TaskList {
     pub max_fails: Option<u64>,
     /// Whether workers have a limit on their memory. A task that exceeds it says nothing about its node.
     pub limits_memory: bool,
+    /// Set if the queue chooses that limit.
+    pub sizes: Option<Sizes>,
+    /// The key of the reduce step that follows, if all tasks succeed.
+    pub reduce: Option<String>,
+    /// That step also runs after so many failed tasks.
+    pub allow_fails: usize,
 }
 
 impl TaskList {
@@ -68,6 +104,8 @@ pub struct Running {
 pub struct Demand {
     /// Workers that run are never stopped for this; they exit by themselves.
     pub workers: usize,
+    /// The bytes of memory of new workers, if not those of their template.
+    pub memory: Option<u64>,
     /// The nodes that new workers get only if no other suits them.
     pub avoided: Vec<String>,
     /// The tasks that have succeeded.
@@ -90,6 +128,8 @@ pub struct Workers {
     /// The paths of the unfinished workers.
     pub(crate) open: Vec<String>,
     pub(crate) next: u64,
+    /// The memory of the workers that have no node yet.
+    pub(crate) memory: Option<u64>,
     /// When the engine first saw the queue's report.
     pub(crate) reported: Option<i64>,
 }

@@ -89,6 +89,8 @@ pub(crate) struct Run {
     pub finished: Option<Millis>,
     /// How often a user has retried the workflow.
     pub retries: u32,
+    /// How long it ran before those retries.
+    pub earlier_seconds: Option<i64>,
     /// The limit that the workflow exceeded.
     pub aborted: Option<String>,
     pub outputs: Values,

@@ -22,7 +22,7 @@ fn summary(run: &Run) -> Value {
     compact(&json!({
         "phase": run.phase, "message": run.message, "conditions": conditions, "outputs": values(&run.outputs),
         "startedAt": time::format(run.started), "finishedAt": run.finished.map(time::format),
-        "progress": format!("{done}/{total}"),
+        "progress": format!("{done}/{total}"), "earlierSeconds": run.earlier_seconds,
         "resourcesDuration": {"cpu": run.totals.cpu, "memory": run.totals.memory},
     }))
 }

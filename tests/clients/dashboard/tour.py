@@ -55,7 +55,11 @@ def shows_the_owners_state(browser):
 def submits_and_follows_a_workflow(browser):
     browser.click("Workflows")
     browser.click("Submit a workflow")
-    browser.find("textarea").send_keys("      imaje: x")
+    example = browser.find("textarea").get_attribute("value")
+    browser.find("textarea").send_keys(Keys.CONTROL, "a", Keys.NULL, Keys.DELETE)
+    browser.click("Submit to default")
+    browser.see("The manifest is empty", within="[role=alert]")
+    browser.find("textarea").send_keys(example + "      imaje: x")
     browser.click("Submit to default")
     browser.see("imaje", within="[role=alert]")
     browser.look("submit")
@@ -189,6 +193,24 @@ def shows_a_map_run(browser):
     until("the run to leave the list", lambda: "shapes" in browser.text() and MARKUP not in browser.text())
 
 
+def resumes_a_run_and_names_its_result(browser):
+    pathlib.Path(".a b").write_text("x" * 5000)
+    name = gaggle("map --image busybox --cpu 100m -o dots --detach '.a b' -- sh -c 'cat {input}'").split()[-1]
+    browser.click("Cluster")
+    browser.click(name, "[aria-label='Recent runs'] a")
+    browser.click("Open", "td a")
+    browser.see(".a b", within="td")
+    name = gaggle("map --image busybox --cpu 100m -o dots -e V=1 --detach --param n=999 -- sleep {n}").split()[-1]
+    gaggle(f"workflow suspend {name}")
+    browser.go(f"/workflows/default/{name}")
+    browser.see("Suspended", within="h1")
+    browser.click("Resume")
+    browser.see("Running", within="h1")
+    gaggle(f"workflow terminate {name}")
+    browser.see("To retry, repeat the command")
+    gaggle("delete workflows -l gaggle.dev/map")
+
+
 def a_viewer_changes_nothing(browser):
     gaggle("kubeconfig --user ann --role view > ann.kubeconfig")
     with dashboard("ann.kubeconfig") as (process, link):
@@ -261,6 +283,8 @@ def a_forwarded_port_asks_for_a_token(browser):
         browser.see("No workflows")
         gaggle("kubeconfig --revoke ben")
         browser.see("Sign in to gaggle", "revoked")
+        browser.driver.refresh()
+        browser.see("Sign in to gaggle", "revoked")
 
 
 run(
@@ -273,6 +297,7 @@ run(
     collapses_only_large_fan_outs,
     keeps_files_inert,
     shows_a_map_run,
+    resumes_a_run_and_names_its_result,
     a_viewer_changes_nothing,
     the_link_is_needed,
     sudo_opens_the_users_own_browser,

@@ -74,3 +74,22 @@ fn full_the_dashboard_shows_the_skim_and_a_lost_node() {
         finish(browser)
     });
 }
+
+#[test]
+fn full_the_dashboard_shows_a_member_a_run_through_two_power_cuts() {
+    on_cluster(3, |bench| {
+        let browser = browse(bench, "outage.py", "")?;
+        let asks = |words: &str| {
+            let has_asked =
+                || Ok((browser.stdout().contains(words) || !browser.stderr().is_empty()).then_some(()));
+            poll(PATIENCE, words, has_asked)
+        };
+        asks("kill d3")?;
+        bench.desktop(3).power_cut()?;
+        asks("kill d2")?;
+        bench.desktop(2).power_cut()?;
+        asks("boot d2")?;
+        bench.desktop(2).boot()?;
+        finish(browser)
+    });
+}

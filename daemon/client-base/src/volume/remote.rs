@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::http::{Method, Request, header};
 use futures::{StreamExt, TryStreamExt};
 use gaggle_base::health::Fullness;
-use gaggle_base::listing::{Details, Entry, Kept, Listed, escape, unescape};
+use gaggle_base::listing::{Details, Entry, Kept, Listed, Shortage, escape, unescape};
 use gaggle_base::platform::{to_bytes, to_path};
 use gaggle_sched::storage::is_valid_handle;
 use serde::de::DeserializeOwned;
@@ -191,6 +191,13 @@ impl<'a> Remote<'a> {
     /// As [`Remote::list_if_present`] to any depth, for these names in the directory. They must have no comma. Needs release 0.4.
     pub async fn list_named(&self, names: &[&str]) -> anyhow::Result<Vec<Entry>> {
         empty_if_absent(self.list_with(self.query().with("names", names.join(",")), u32::MAX).await)
+    }
+
+    /// The files that lack copies, at or below these names in the directory. As [`Remote::list_named`].
+    pub async fn shortages(&self, names: &[&str]) -> anyhow::Result<Vec<(String, Shortage)>> {
+        let query = self.query().with("names", names.join(","));
+        let listed: Vec<Listed> = empty_if_absent(self.list_with(query, u32::MAX).await)?;
+        Ok(listed.into_iter().filter_map(|it| Some((it.entry.path, it.details.shortage?))).collect())
     }
 
     /// How close the volume and the cluster are to their limits. Needs release 0.4.

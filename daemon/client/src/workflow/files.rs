@@ -20,7 +20,7 @@ pub(super) async fn get(client: &Client, name: &str) -> Result<Value> {
     Ok(workflow)
 }
 
-/// A worker stays only if it has failed, or says why it waits.
+/// A worker stays only if it has failed or was lost, or says why it waits.
 fn replace_workers(workflow: &mut Value, tasks: &[Row]) {
     let pool =
         tree::nodes(workflow).find(|node| node["templateName"] == pool::STEP && node["type"] == "Steps");
@@ -28,6 +28,7 @@ fn replace_workers(workflow: &mut Value, tasks: &[Row]) {
     let Some(nodes) = workflow["status"]["nodes"].as_object_mut() else { return };
     nodes.retain(|_, node| {
         node["boundaryID"] != pool
+            || node["message"] == pool::LOST
             || matches!(text(&node["phase"]), "Pending" | "Failed" | "Error") && node["message"].is_string()
     });
     for (index, task) in tasks.iter().enumerate() {

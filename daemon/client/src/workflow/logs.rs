@@ -16,6 +16,7 @@ use gaggle_workflow::names::{DISPLAY_NAME, WORKFLOW};
 use gaggle_workflow::overview::{Row, State};
 use gaggle_workflow::task::MAIN;
 use serde_json::Value;
+use std::cell::RefCell;
 use std::collections::HashSet;
 use std::io::Write;
 use std::time::Duration;
@@ -56,6 +57,13 @@ impl LogsArgs {
         Self { workflow: workflow.into(), follow: true, ..Self::default() }
     }
 
+    /// Whether no option selects pods or lines, or needs their times.
+    fn wants_all(&self) -> bool {
+        let Self { pod, selector, tail, since, timestamps, .. } = self;
+        let has_selection = pod.is_some() || selector.is_some() || tail.is_some() || since.is_some();
+        !has_selection && !timestamps && self.container() == MAIN
+    }
+
     fn container(&self) -> &str {
         self.container.as_deref().unwrap_or(MAIN)
     }
@@ -69,10 +77,25 @@ pub(super) async fn run(client: &Client, mut args: LogsArgs) -> Result<()> {
     {
         return print_task(client, &task, &args).await;
     }
+    let is_run = task_list(&workflow).is_some();
+    let shown = &RefCell::new(HashSet::new());
     let (found, pods) = mpsc::unbounded();
     let parallel = if args.follow { PODS_FOLLOWED } else { 1 };
     let printed = pods
-        .map(async |pod: Started| print_log(client, &pod.name, pod.lines, &args).await)
+        .map(async |pod: Started| {
+            let print = |line: &[u8]| match pod.is_worker {
+                true => {
+                    shown.borrow_mut().insert(task_of(line).to_vec());
+                    print_line("", line)
+                }
+                false => print_line(&format!("{}: ", pod.name), line),
+            };
+            match read_log(client, &pod.name, &args, print).await {
+                // It was deleted after it was listed.
+                Err(error) if is_not_found(&error) && args.pod.is_none() => Ok(()),
+                read => read,
+            }
+        })
         .buffer_unordered(parallel);
     let printing = printed.map(Ok).try_fold(Tally::default(), async |mut tally, result| match result {
         Err(error) if is_closed_pipe(&error) => Err(error),
@@ -81,7 +104,36 @@ pub(super) async fn run(client: &Client, mut args: LogsArgs) -> Result<()> {
             Ok(tally)
         }
     });
-    tokio::try_join!(find_pods(client, &args, workflow, found), printing)?.1.finish()
+    let (has_pods, mut tally) = tokio::try_join!(find_pods(client, &args, workflow, found), printing)?;
+    if is_run && args.wants_all() {
+        match print_stored(client, &args.workflow, &shown.take()).await {
+            Err(error) if is_closed_pipe(&error) => return Err(error),
+            printed => _ = tally.note(printed),
+        }
+    } else if !has_pods {
+        eprintln!("No pod of {} has started a container named {}", args.workflow, args.container());
+    }
+    tally.finish()
+}
+
+/// The logs of the tasks whose workers are gone. `shown` has the names of the others.
+async fn print_stored(client: &Client, workflow: &str, shown: &HashSet<Vec<u8>>) -> Result<()> {
+    let path = format!("{}/tasks/log", client.path(WORKFLOWS, workflow)?);
+    let print = |line: &[u8]| if shown.contains(task_of(line)) { Ok(()) } else { print_line("", line) };
+    match read_lines(client, &path, print).await {
+        // The run's files may have been pruned.
+        Err(error) if is_not_found(&error) => Ok(()),
+        read => read,
+    }
+}
+
+/// What stands before the first colon in a line of a worker.
+fn task_of(line: &[u8]) -> &[u8] {
+    &line[..line.windows(2).position(|pair| pair == b": ").unwrap_or(0)]
+}
+
+fn is_not_found(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(RequestError::is_not_found)
 }
 
 /// With `--follow`, it waits until the task has begun.
@@ -89,7 +141,7 @@ async fn find_task(client: &Client, args: &LogsArgs, name: &str) -> Result<Optio
     loop {
         let task = match ride_out(async || client.tasks(&args.workflow, Some(name)).await).await {
             // The run's files may have been pruned, while its pods are still there.
-            Err(error) if error.downcast_ref().is_some_and(RequestError::is_not_found) => None,
+            Err(error) if is_not_found(&error) => None,
             tasks => tasks?.items.pop(),
         };
         if !args.follow || task.as_ref().is_none_or(|task| task.state != State::Pending) {
@@ -103,7 +155,18 @@ async fn find_task(client: &Client, args: &LogsArgs, name: &str) -> Result<Optio
 async fn print_task(client: &Client, task: &Row, args: &LogsArgs) -> Result<()> {
     let prefix = format!("{}: ", task.name);
     if let Some(pod) = &task.pod {
-        return print_log(client, pod, Lines::Only(prefix), args).await;
+        let print = |line: &[u8]| {
+            let own = line.splitn(if args.timestamps { 2 } else { 1 }, |byte| *byte == b' ').last();
+            if own.is_some_and(|own| own.starts_with(prefix.as_bytes())) {
+                print_line("", line)
+            } else {
+                Ok(())
+            }
+        };
+        match read_log(client, pod, args, print).await {
+            Err(error) if is_not_found(&error) => {}
+            read => return read,
+        }
     }
     if task.attempts == 0 && task.state != State::UpToDate {
         eprintln!("{} has not started", task.name);
@@ -120,13 +183,13 @@ async fn print_task(client: &Client, task: &Row, args: &LogsArgs) -> Result<()> 
     lines[first..].iter().try_for_each(|line| print_line(&prefix, line))
 }
 
-/// Sends each pod once its container has started.
+/// Sends each pod once its container has started. Returns whether there was any.
 async fn find_pods(
     client: &Client,
     args: &LogsArgs,
     mut workflow: Value,
     found: mpsc::UnboundedSender<Started>,
-) -> Result<()> {
+) -> Result<bool> {
     let name = &args.workflow;
     let selector =
         args.selector.iter().fold(format!("{WORKFLOW}={name}"), |ours, given| format!("{ours},{given}"));
@@ -145,10 +208,8 @@ async fn find_pods(
                 bail!(
                     "{name} has no task or pod {wanted} that has started; `gaggle workflow get {name}` lists them"
                 );
-            } else if seen.is_empty() {
-                eprintln!("No pod of {name} has started a container named {}", args.container());
             }
-            return Ok(());
+            return Ok(!seen.is_empty());
         }
         listed = std::mem::replace(&mut workflow, watch::next_summary(client, name).await?);
     }
@@ -160,15 +221,8 @@ struct Started {
     version: Option<u64>,
     uid: String,
     name: String,
-    lines: Lines,
-}
-
-/// What is printed of a pod's log.
-enum Lines {
-    /// Each after this.
-    All(String),
-    /// Those that begin with this.
-    Only(String),
+    /// A worker names the task of each line itself.
+    is_worker: bool,
 }
 
 /// In the order of their starts.
@@ -178,7 +232,6 @@ async fn started_pods(client: &Client, path: &str, query: &Query, args: &LogsArg
         let metadata = &pod["metadata"];
         let name = text(&metadata["name"]);
         let step = metadata["annotations"][DISPLAY_NAME].as_str();
-        // A worker names the task of each line itself.
         let is_worker =
             text(&pod["spec"]["containers"][0]["command"][0]).starts_with(gaggle_worker::paths::NODE);
         let is_wanted = args.pod.as_deref().is_none_or(|wanted| wanted == name || Some(wanted) == step);
@@ -187,7 +240,7 @@ async fn started_pods(client: &Client, path: &str, query: &Query, args: &LogsArg
             version: text(&metadata["resourceVersion"]).parse().ok(),
             uid: text(&metadata["uid"]).into(),
             name: name.into(),
-            lines: Lines::All(if is_worker { String::new() } else { format!("{name}: ") }),
+            is_worker,
         }));
         Ok(())
     })
@@ -204,7 +257,12 @@ fn start_of<'a>(pod: &'a Value, container: &str) -> Option<&'a str> {
     state.get("running").or(state.get("terminated"))?["startedAt"].as_str()
 }
 
-async fn print_log(client: &Client, pod: &str, lines: Lines, args: &LogsArgs) -> Result<()> {
+async fn read_log(
+    client: &Client,
+    pod: &str,
+    args: &LogsArgs,
+    take: impl Fn(&[u8]) -> Result<()>,
+) -> Result<()> {
     let query = Query::default()
         .with("container", args.container())
         .with("follow", args.follow.to_string())
@@ -212,21 +270,17 @@ async fn print_log(client: &Client, pod: &str, lines: Lines, args: &LogsArgs) ->
         .with_some("tailLines", args.tail.map(|lines| lines.to_string()))
         .with_some("sinceSeconds", args.since.map(|since| duration::whole_seconds(since).max(1).to_string()));
     let path = query.on(&format!("/api/v1/namespaces/{}/pods/{pod}/log", client.namespace));
-    let mut log = StreamReader::new(client.connection.stream(Method::GET, &path, "*/*").await?);
-    loop {
-        let mut line = Vec::new();
-        if (&mut log).take(LINE_BYTES).read_until(b'\n', &mut line).await? == 0 {
-            return Ok(());
-        }
-        let own = line.splitn(if args.timestamps { 2 } else { 1 }, |byte| *byte == b' ').last();
-        match &lines {
-            Lines::All(prefix) => print_line(prefix, &line)?,
-            Lines::Only(start) if own.is_some_and(|own| own.starts_with(start.as_bytes())) => {
-                print_line("", &line)?
-            }
-            Lines::Only(_) => {}
-        }
+    read_lines(client, &path, take).await
+}
+
+async fn read_lines(client: &Client, path: &str, take: impl Fn(&[u8]) -> Result<()>) -> Result<()> {
+    let mut log = StreamReader::new(client.connection.stream(Method::GET, path, "*/*").await?);
+    let mut line = Vec::new();
+    while (&mut log).take(LINE_BYTES).read_until(b'\n', &mut line).await? > 0 {
+        take(&line)?;
+        line.clear();
     }
+    Ok(())
 }
 
 fn print_line(prefix: &str, line: &[u8]) -> Result<()> {

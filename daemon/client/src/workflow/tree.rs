@@ -53,8 +53,11 @@ pub(super) fn nodes(workflow: &Value) -> impl Iterator<Item = &Value> {
 pub(super) fn duration(status: &Value) -> String {
     let [start, end] =
         ["startedAt", "finishedAt"].map(|field| text(&status[field]).parse::<Timestamp>().ok());
+    let earlier = status["earlierSeconds"].as_i64().unwrap_or(0);
     start
-        .map(|start| age::span((end.unwrap_or_else(Timestamp::now).as_second() - start.as_second()).max(0)))
+        .map(|start| {
+            age::span(earlier + (end.unwrap_or_else(Timestamp::now).as_second() - start.as_second()).max(0))
+        })
         .or_else(|| Some(age::span(status[SECONDS].as_f64()? as i64)))
         .unwrap_or_default()
 }

@@ -1,13 +1,16 @@
 // The nodes with their load, pods and owners; quorum; recent events.
 //
-// A role may allow only some of the sources: `view` reads the status but no Node, and a role in one namespace neither.
+// A role may allow only some of the sources: `view` reads the status but no Node, and a role in one namespace
+// only the nodes' readiness.
 
 import { html } from "../vendor/htm-preact.js";
+import { request } from "../api.js";
 import { bytes, count, naturalOrder, number, quantity, routeTo, sortedByName } from "../format.js";
-import { keyOf, useList, useNow, usePoll } from "../live.js";
+import { keyOf, sleep, useList, useNow, usePoll, useSource } from "../live.js";
 import { PodTable, condition, podState } from "../pods.js";
 import { Badge, Bar, Card, Events, Failure, Heading, Notice } from "../ui.js";
 import { Limits } from "./volumes.js";
+import { RecentRuns } from "./workflows.js";
 
 const PODS_PER_NODE = 8;
 const ROLES = { leader: "Leader", voter: "Voter", follower: "Non-voting", guest: "Guest" };
@@ -46,13 +49,14 @@ function memberOf(status, name) {
   };
 }
 
-function nodeState({ member, node }) {
+function nodeState({ member, node, isReady: isSaidReady }) {
   if (node?.metadata.annotations?.["gaggle.dev/asleep"] !== undefined)
     return { label: "Asleep", tone: "idle", isDown: true };
   if (member?.role === "off") return { label: "Switched off", tone: "idle", isDown: true };
   if (member?.role === "gone") return { label: "Unreachable", tone: "bad", isDown: true };
-  if (!member && !node) return {};
-  const isReady = member ? member.ready : condition(node, "Ready");
+  if (!member && !node && isSaidReady === undefined) return {};
+  if (!member && !node && !isSaidReady) return { label: "Not ready", tone: "bad", isDown: true };
+  const isReady = member ? member.ready : (isSaidReady ?? condition(node, "Ready"));
   return isReady ? { label: "Ready", tone: "good" } : { label: "Not ready", tone: "warn" };
 }
 
@@ -84,8 +88,8 @@ function Load({ label, used, capacity, format }) {
   </div>`;
 }
 
-export function NodeCard({ name, member, node, usage, pods }) {
-  const state = nodeState({ member, node });
+export function NodeCard({ name, member, node, isReady, usage, pods }) {
+  const state = nodeState({ member, node, isReady });
   const capacity = node?.status?.capacity;
   const chip = (pod) => {
     const { label, tone } = state.isDown ? { label: "Unknown", tone: "idle" } : podState(pod);
@@ -125,9 +129,21 @@ function Problems({ status }) {
   return problems.map((problem) => html`<${Notice} tone=${status.quorum ? "warn" : "bad"}>${problem}<//>`);
 }
 
+/** What a role without the status can learn: quorum, and which nodes are ready. A null namespace asks nothing. */
+function useReadiness(namespace) {
+  return useSource(namespace, async (publish, signal) => {
+    for (; !signal.aborted; await sleep(1000)) {
+      const nodes = await (await request(`/gaggle/v1/namespaces/${encodeURIComponent(namespace)}/capacity`, { signal })).json();
+      const refusal = await request("/readyz", { signal }).then(() => null, (error) => error);
+      publish({ nodes, quorum: refusal?.code !== 500, waiting: "the states below may be outdated" });
+    }
+  }).data;
+}
+
 export function Cluster({ namespace }) {
   useNow();
   const { data: status, error } = usePoll("/gaggle/v1/status", 1000);
+  const readiness = useReadiness(error?.code === 403 && namespace ? namespace : null);
   const usages = usePoll("/apis/metrics.k8s.io/v1beta1/nodes", 5000).data?.items ?? [];
   const storage = usePoll("/gaggle/v1/storage", 60000).data;
   const nodes = useList("nodes").data ?? [];
@@ -139,6 +155,7 @@ export function Cluster({ namespace }) {
   const names = new Set([
     ...(status?.nodes.map((member) => member.name) ?? []),
     ...nodes.map((node) => node.metadata.name),
+    ...(readiness?.nodes.map((node) => node.name) ?? []),
     ...byNode.keys(),
   ]);
   const cards = [...names]
@@ -148,6 +165,7 @@ export function Cluster({ namespace }) {
       name,
       member: status && memberOf(status, name),
       node: nodes.find((node) => node.metadata.name === name),
+      isReady: readiness?.nodes.find((node) => node.name === name)?.ready,
       usage: usages.find((usage) => usage.metadata.name === name)?.usage,
       pods: byNode.get(name) ?? [],
     }));
@@ -159,20 +177,24 @@ export function Cluster({ namespace }) {
   return html`
     <${Heading} title="Cluster" />
     ${status && html`<${Problems} status=${status} />`}
+    ${readiness?.quorum === false && html`<${Problems} status=${readiness} />`}
     <${Limits} storage=${storage} />
     ${
       error?.code === 403 &&
+      !readiness &&
       html`<${Notice} tone="idle">
-      Your role does not show quorum or the state of nodes; that takes <code>view</code> for the whole cluster. Only the
-      nodes that run your pods are listed.
+      Your role does not show quorum or the state of nodes; that takes <code>edit</code> in this namespace, or
+      <code>view</code> for the whole cluster. Only the nodes that run your pods are listed.
     <//>`
     }
     <div class="stats">
       ${status && html`<${Stat} label="Nodes ready" value="${ready} of ${cards.length}">Leader: ${status.leader ?? "none"}<//>`}
+      ${readiness && html`<${Stat} label="Nodes ready" value="${ready} of ${cards.length}" />`}
       ${status && html`<${Quorum} status=${status} />`}
       ${pods.data && html`<${Stat} label="Pods running" value=${inPhase(running, "Running")}>${scope}<//>`}
       ${pods.data && html`<${Stat} label="Pods pending" value=${inPhase(pods.data, "Pending")}>${number(unscheduled.length)} without a node<//>`}
     </div>
+    <${RecentRuns} namespace=${namespace} />
     <div class="nodes">${cards.map((card) => html`<${NodeCard} key=${card.name} ...${card} />`)}</div>
     ${pods.error && html`<${Card} title="Pods"><${Failure} error=${pods.error} /><//>`}
     ${

@@ -13,8 +13,8 @@ export function SignIn({ refusal, done }) {
     signIn(event.target.elements.token.value.trim().replace(/^Bearer /, "")).then(done, setError);
   };
   const byLink = html`
-    <p>Open the whole link that this command prints. Each run has a new one.</p>
-    <pre class="text">sudo gaggle dashboard</pre>
+    <p>Open the whole link that this command prints. Each run has a new one. The administrator puts <code>sudo</code> before it.</p>
+    <pre class="text">gaggle dashboard</pre>
   `;
   const byToken = html`
     <p>Paste the token of your kubeconfig. You get the same rights as with kubectl.</p>

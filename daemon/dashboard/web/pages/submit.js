@@ -37,6 +37,7 @@ export function Submit(props) {
   const template = templates.find((item) => item.metadata.name === name);
 
   const submit = async () => {
+    if (!template && !manifest.trim()) throw new Error("The manifest is empty: paste one, or read it from a file.");
     const path = pathOf("workflows", namespace);
     const sent = template
       ? write("POST", path, fromTemplate(name, values))

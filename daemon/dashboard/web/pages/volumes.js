@@ -61,6 +61,13 @@ function readable(name) {
   return name.replace(/(%[0-9a-f]{2})+/gi, decode);
 }
 
+/** A task of `gaggle map` writes its result under the name of its input, with `_` for some bytes. */
+function restored(name, input) {
+  const [written, real] = [name, input].map((text) => new TextEncoder().encode(text));
+  const isOwn = real.every((byte, index) => written[index] === byte || written[index] === "_".charCodeAt(0));
+  return isOwn ? input + new TextDecoder().decode(written.slice(real.length)) : name;
+}
+
 function Directory({ entries, link, url }) {
   if (entries.length === 0) {
     return html`<${Card}><${Empty} title="This directory is empty">Upload files with <code>gaggle volume put</code>.<//><//>`;
@@ -87,9 +94,10 @@ function Directory({ entries, link, url }) {
   `;
 }
 
-export function Volume({ namespace, name, parameters: { path = "" } }) {
+/** `of` is the input whose result is at this path. */
+export function Volume({ namespace, name, parameters: { path = "", of = "" } }) {
   const url = (path, depth) => withQuery(pathOf("persistentvolumeclaims", namespace, name, "files"), { path, depth });
-  const link = (path) => route(["volumes", namespace, name], { path });
+  const link = (path) => route(["volumes", namespace, name], { path, of: /^tasks\/\w+\/output/.test(path) && of });
   const entryOf = (line) => {
     const entry = JSON.parse(line);
     const whole = [path, entry.path].filter(Boolean).join("/");
@@ -97,7 +105,7 @@ export function Volume({ namespace, name, parameters: { path = "" } }) {
       ...entry,
       kind: entry.kind.toLowerCase(),
       path: whole,
-      name: readable(whole.split("/").pop()),
+      name: restored(readable(whole.split("/").pop()), of),
       version: `${whole} ${entry.mtime_ns} ${entry.size}`,
       read: (limit, signal) => readBytes(url(whole), limit, signal),
     };

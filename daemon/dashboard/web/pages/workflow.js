@@ -9,7 +9,7 @@ import { Artifacts } from "../workflow/artifacts.js";
 import { FileBar, Files, fileSummary, useFiles } from "../workflow/files.js";
 import { Graph } from "../workflow/graph.js";
 import { graphOf, isFailure, isFinished, isTask, nodesOf, summary, withPods } from "../workflow/model.js";
-import { messageOf, runOf } from "../workflow/run.js";
+import { isSuspended, lostNodes, messageOf, runOf } from "../workflow/run.js";
 import { Selection, TaskBar, TaskList } from "../workflow/tasks.js";
 import { Timeline } from "../workflow/timeline.js";
 
@@ -53,7 +53,12 @@ function Actions({ workflow }) {
     `;
   }
   if (stopped === metadata.resourceVersion) return html`<span class="muted">Stopping once the cluster has quorum…</span>`;
-  return spec.shutdown ? html`<span class="muted">Stopping…</span>` : html`<${Action} key="stop" run=${stop}>Stop<//>`;
+  if (spec.shutdown) return html`<span class="muted">Stopping…</span>`;
+  const resume = () => patch({ spec: { suspend: null }, status: { action: { resume: { selector: "" } } } });
+  return html`
+    ${isSuspended(workflow) && html`<${Action} key="resume" primary run=${resume}>Resume<//>`}
+    <${Action} key="stop" run=${stop}>Stop<//>
+  `;
 }
 
 /** Links to the claims that the workflow names, also through a parameter. */
@@ -118,11 +123,13 @@ function Details({ workflow, parameters }) {
   };
   const failedFiles = files?.items.filter((file) => file.state === "Failed") ?? [];
   const named = failedFiles.map((file, index) => html`${index ? ", " : ": "}<a href=${link({ tab: "", file: file.name })}>${file.name}</a>`);
+  const lost = lostNodes(workflow);
   const failed = tasks.filter((entry) => isFailure(entry.phase) && !entry.isSuperseded);
   // The results of `gaggle map` are in its volume, and linked from the tasks.
   const tabs = Object.entries(files ? QUEUE_TABS : TABS).filter(([key]) => key !== "artifacts" || !run.volume);
   return html`
     ${status.message && html`<${Notice} tone=${toneOf(status.phase)}>${messageOf(workflow, failed)}${!runs && named}${!runs && files?.counts.Failed > MAX_NAMED && ", …"}<//>`}
+    ${lost.length > 0 && html`<${Notice}>Work on ${lost.join(", ")} was lost, and started again.<//>`}
     <${Card}><${Facts} facts=${facts} />${files ? html`<${FileBar} overview=${files} />` : html`<${TaskBar} tasks=${tasks} />`}<//>
     <nav class="tabs" aria-label="Views">
       ${tabs.map(([key, label]) => html`<a href=${link({ tab: key })} aria-current=${key === tab ? "page" : null}>${label}</a>`)}
@@ -133,7 +140,7 @@ function Details({ workflow, parameters }) {
 
 export function Workflow({ namespace, name, parameters }) {
   const source = useObject("workflows", namespace, name);
-  const badge = source.data && html`<${Badge} label=${source.data.status?.phase ?? "Pending"} />`;
+  const badge = source.data && html`<${Badge} label=${isSuspended(source.data) ? "Suspended" : (source.data.status?.phase ?? "Pending")} />`;
   return html`
     <${Heading} trail=${[["Workflows", "#/workflows"]]} title=${(source.data && runOf(source.data).title) ?? name} badge=${badge}>
       ${source.data && html`<${Actions} workflow=${source.data} />`}

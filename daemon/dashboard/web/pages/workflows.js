@@ -4,8 +4,10 @@ import { html, useState } from "../vendor/htm-preact.js";
 import { ago, count, number, routeTo, runTime } from "../format.js";
 import { useAllowed, useList, useNow } from "../live.js";
 import { Badge, Bar, Card, Empty, Heading, Table, loaded, namespaceColumn, toneOf } from "../ui.js";
-import { isFailure } from "../workflow/model.js";
+import { isFailure, isFinished } from "../workflow/model.js";
 import { messageOf, runOf } from "../workflow/run.js";
+
+const RECENT_ROWS = 3;
 
 function progress({ status }) {
   const [done, total] = (status?.progress ?? "0/0").split("/").map(Number);
@@ -34,24 +36,35 @@ function matches(workflow, filter) {
   return filter.split(" ").every((word) => text.includes(word.toLowerCase()));
 }
 
+const created = ({ metadata }) => Date.parse(metadata.creationTimestamp);
+const newestFirst = (workflows) => workflows.toSorted((a, b) => created(b) - created(a));
+
+const columnsFor = (workflows, namespace) => ({
+  Name: name,
+  User: workflows.some((workflow) => runOf(workflow).user) && ((workflow) => runOf(workflow).user),
+  Namespace: namespaceColumn(namespace),
+  Status: ({ status }) => html`<${Badge} label=${status?.phase ?? "Pending"} />`,
+  Tasks: progress,
+  Started: ({ status }) => ago(status?.startedAt),
+  Duration: ({ status }) => runTime(status ?? {}),
+  Message: (workflow) => messageOf(workflow),
+});
+
+/** For the start page: the unfinished workflows, and then the newest. */
+export function RecentRuns({ namespace }) {
+  const all = newestFirst(useList("workflows", namespace, { table: true }).data ?? []);
+  const rows = all.sort((a, b) => isFinished(a.status?.phase) - isFinished(b.status?.phase));
+  const table = html`<${Table} columns=${columnsFor(rows, namespace)} rows=${rows} first=${RECENT_ROWS} />`;
+  return rows.length > 0 && html`<${Card} title="Recent runs">${table}<//>`;
+}
+
 export function Workflows({ namespace }) {
   useNow();
   const [filter, setFilter] = useState("");
   const workflows = useList("workflows", namespace, { table: true });
   const maySubmit = useAllowed("create", "workflows", namespace || "default");
-  const columns = {
-    Name: name,
-    User: workflows.data?.some((workflow) => runOf(workflow).user) && ((workflow) => runOf(workflow).user),
-    Namespace: namespaceColumn(namespace),
-    Status: ({ status }) => html`<${Badge} label=${status?.phase ?? "Pending"} />`,
-    Tasks: progress,
-    Started: ({ status }) => ago(status?.startedAt),
-    Duration: ({ status }) => runTime(status ?? {}),
-    Message: (workflow) => messageOf(workflow),
-  };
-  const created = ({ metadata }) => Date.parse(metadata.creationTimestamp);
   const list = (items) => {
-    const rows = items.filter((workflow) => matches(workflow, filter)).sort((a, b) => created(b) - created(a));
+    const rows = newestFirst(items.filter((workflow) => matches(workflow, filter)));
     return html`
       <div class="subheading">
         <span class="muted">${count(rows.length, "workflow")}</span>
@@ -59,7 +72,7 @@ export function Workflows({ namespace }) {
       </div>
       ${
         rows.length
-          ? html`<${Table} columns=${columns} rows=${rows} />`
+          ? html`<${Table} columns=${columnsFor(items, namespace)} rows=${rows} />`
           : html`<${Empty} title="No workflow matches">Shorten or clear the filter.<//>`
       }
     `;

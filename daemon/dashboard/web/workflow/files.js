@@ -81,10 +81,12 @@ function runTime({ since, seconds }) {
 }
 
 /**
+ * The link to a result that is stored.
  * @param {Workflow} workflow
- * @param {string} path
+ * @param {Row} file
  */
-const inVolume = (workflow, path) => route(["volumes", workflow.metadata.namespace, runOf(workflow).volume], { path });
+const inVolume = (workflow, { name, result }) =>
+  route(["volumes", workflow.metadata.namespace, runOf(workflow).volume], { path: result.stored, of: name.split("/").pop() });
 
 /** @param {{ workflow: Workflow, file: Row, name: string }} properties */
 function PackedResult({ workflow, file, name }) {
@@ -116,7 +118,7 @@ function File({ workflow, file }) {
     Started: file.since && ago(file.since * 1000),
     "Run time": runTime(file),
     Attempts: file.attempts > 1 && file.attempts,
-    Result: stored && html`<a href=${inVolume(workflow, stored)}>Open</a>`,
+    Result: stored && html`<a href=${inVolume(workflow, file)}>Open</a>`,
     Pod: file.pod && html`<a href=${route(["pods", workflow.metadata.namespace, file.pod])}>${file.pod}</a>`,
   };
   return html`
@@ -149,8 +151,8 @@ export function Files({ workflow, parameters: { filter = "", file }, link }) {
   const source = useFiles(workflow, { filter, limit });
   /** @type {Link} */
   const filtered = (more) => link({ filter, ...more });
-  const open = (/** @type {Row} */ { name, result }) =>
-    result && html`<a href=${result.stored ? inVolume(workflow, result.stored) : filtered({ file: name })}>Open</a>`;
+  const open = (/** @type {Row} */ row) =>
+    row.result && html`<a href=${row.result.stored ? inVolume(workflow, row) : filtered({ file: row.name })}>Open</a>`;
   /** @type {Record<string, (row: Row) => unknown>} */
   const columns = {
     Task: ({ name }) => html`<a href=${filtered({ file: name })}>${name}</a>`,

@@ -5,13 +5,37 @@ import { count, route } from "../format.js";
 /**
  * @typedef {{ name: string, namespace: string, labels?: Record<string, string>, annotations?: Record<string, string> }} Metadata
  * @typedef {{ annotations?: Record<string, string>, volumes?: { name: string }[] }} Template
- * @typedef {{ metadata: Metadata, spec?: { templates?: Template[] }, status?: { phase?: string, message?: string, progress?: string } }} Workflow
+ * @typedef {{ type: string, phase?: string, message?: string, hostNodeName?: string }} Step
+ * @typedef {{ phase?: string, message?: string, progress?: string, nodes?: Record<string, Step> }} Status
+ * @typedef {{ metadata: Metadata, spec?: { templates?: Template[], suspend?: boolean }, status?: Status }} Workflow
  * @typedef {{ phase?: string, displayName: string, inputs?: { parameters?: { name: string, value: string }[] } }} Task
  */
 
 /** Argo's message for a failed step names a node of the tree, not the tasks below it. */
 const CHILD_FAILED = /^child '.*' failed$/;
+/** As `LOST` in the workflow engine. */
+const LOST = "it was lost, and its tasks started again";
 const MAX_NAMED = 3;
+
+/** @param {Workflow} workflow */
+const stepsOf = ({ status }) => Object.values(status?.nodes ?? {});
+
+/**
+ * Whether it waits until somebody resumes it, or until a suspend step's time is over.
+ * @param {Workflow} workflow
+ */
+export const isSuspended = (workflow) =>
+  workflow.status?.phase === "Running" &&
+  (workflow.spec?.suspend || stepsOf(workflow).some(({ type, phase }) => type === "Suspend" && phase === "Running"));
+
+/**
+ * The nodes on which workers were lost.
+ * @param {Workflow} workflow
+ */
+export function lostNodes(workflow) {
+  const lost = stepsOf(workflow).filter(({ message }) => message === LOST);
+  return [...new Set(lost.map(({ hostNodeName }) => hostNodeName))].sort();
+}
 
 /**
  * `volume` is set only for a run of `gaggle map`. With `hasQueue` its pods are workers. With `needsCommand` they use a Secret or

@@ -258,8 +258,8 @@ impl MapArgs {
             bail!(Usage(format!("--clean-workdir could remove files of a writable --mount; {advice}")));
         }
         let sizes_memory = memory.as_ref().is_some_and(|memory| memory.is_auto);
-        if sizes_memory && (self.detach || self.dry_run) {
-            bail!(Usage("with --memory auto this command sizes the tasks as they run; for --detach or --dry-run, give a size".into()));
+        if sizes_memory && self.dry_run {
+            bail!(Usage("--memory auto sizes the tasks as they run; for --dry-run, give a size".into()));
         }
         let variables = self.env.into_iter().collect();
         let mode = if self.detach { Mode::Detach } else { Mode::Follow };

@@ -2,6 +2,7 @@
 
 use crate::output::aside::local_copy;
 use crate::output::directory::Content;
+use crate::output::missing;
 use crate::plan::layout::{JOURNAL, OUTPUT, REDUCED, TASKS};
 use crate::plan::{Seal, Stored, entry_of, file_of, links};
 use crate::runner::workflow::status;
@@ -16,6 +17,7 @@ use gaggle_worker::journal::{self, End};
 use gaggle_worker::paths::ROSTER;
 use gaggle_worker::roster::{self, Member};
 use gaggle_workflow::record::Phase;
+use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -46,17 +48,30 @@ pub async fn fetch(client: &Client, workflow: &Value, root: &Path, progress: &Pr
         roster::read(&file).with_context(|| format!("the list of the tasks of {name} is damaged"))?;
     let recipe = volume.join(Path::new(&list.directory).parent().unwrap_or(Path::new("")));
     let mut results = in_journals(&recipe, name, &members).await?;
-    let reduce = status::submission(workflow).reduce;
-    if let Some(key) = &reduce {
-        members.push(Member { key: key.clone(), result: REDUCED.into(), ..Member::default() });
-        let has_succeeded = status::states(workflow).get(key).is_some_and(|it| it.phase == Phase::Succeeded);
-        results.extend(has_succeeded.then(|| (key.clone(), Stored::new(key, name, Vec::new()))));
-    }
+    let submission = status::submission(workflow);
+    let mut states = status::states(workflow).into_iter();
+    let reduced = states.find(|(key, state)| submission.is_reduce(key) && state.phase == Phase::Succeeded);
+    let reduced = reduced.map(|(key, _)| key);
+    let is_partial = reduced.is_some() && reduced != submission.reduce;
+    let failed = members.iter().filter(|it| is_partial && it.is_listed && !results.contains_key(&it.key));
+    let failed = missing::text(failed.map(|member| member.title.clone()));
+    let list_of_failed =
+        entry_of(missing::NAME.into(), Timestamp::now().as_nanosecond().try_into()?, failed.as_bytes());
+    results.extend(reduced.iter().map(|key| (key.clone(), Stored::new(key, name, Vec::new()))));
+    let reduce = reduced.or(submission.reduce);
+    members.extend(reduce.iter().map(|key| Member {
+        key: key.clone(),
+        result: REDUCED.into(),
+        ..Member::default()
+    }));
     add_directories(&volume.join(TASKS), &members, &mut results).await?;
 
     let mounts = mounts(workflow);
     let mut fetched = Fetched { total: members.len(), ..Fetched::default() };
-    let mut copies = Vec::new();
+    let mut copies: Vec<(_, _, PathBuf)> = Vec::new();
+    copies.extend(
+        is_partial.then(|| (Content::Packed(failed.as_bytes()), &list_of_failed, missing::NAME.into())),
+    );
     for member in &members {
         let stored = results.get(&member.key);
         let files = stored.map(|stored| files(member, stored)).unwrap_or_default();

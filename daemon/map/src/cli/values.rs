@@ -1,11 +1,12 @@
 //! The values of options.
 
 use crate::plan::{is_identifier, sizing};
-use crate::spec::{Amount, BatchSize, MIN_AUTO_BYTES, Mount, Secret};
+use crate::spec::{Amount, BatchSize, Mount, Secret};
 use anyhow::{Context, Result, bail, ensure};
 use gaggle_client_base::duration;
 use gaggle_client_base::flags::{parse_cpu, parse_memory};
 use gaggle_sched::scheduler::quantity;
+use gaggle_workflow::sizing::MIN_BYTES;
 use std::path::Path;
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ pub(crate) struct TaskMemory {
 
 pub(crate) fn task_memory(text: &str) -> Result<TaskMemory> {
     let is_auto = text == "auto";
-    let least = if is_auto { memory(&sizing::quantity(MIN_AUTO_BYTES)) } else { memory(text) }?;
+    let least = if is_auto { memory(&sizing::quantity(MIN_BYTES)) } else { memory(text) }?;
     Ok(TaskMemory { least, is_auto })
 }
 

@@ -157,10 +157,11 @@ pub(crate) fn task_arguments(spec: &Spec, plan: &Plan, task: &Task) -> Vec<Strin
 pub(crate) fn reduce_arguments(spec: &Spec, plan: &Plan, reduce: &Reduce) -> Vec<String> {
     let file = |name: &str| format!("/gaggle/{INPUTS}/{}/{name}", reduce.list);
     let output = output(REDUCED);
-    let mut line = inline("reduce", &[("list", &file(LIST)), ("line", &reduce_line(plan, &output))]);
+    let list = if reduce.queued.is_empty() { file(LIST) } else { paths::PATTERNS.into() };
+    let mut line = inline("reduce", &[("list", &list), ("line", &reduce_line(plan, &output))]);
     let earlier = reduce.packed().next().map(|_| format!("sh {}", file(UNPACK)));
     let own = Some(reduce.queued.len()).filter(|count| *count > 0);
-    let own = own.map(|count| format!("{} {} {count}", worker_program(), settings::UNPACK));
+    let own = own.map(|count| format!("{} {} {count} {}", worker_program(), settings::UNPACK, file(LIST)));
     for command in earlier.into_iter().chain(own) {
         line = inline("unpack", &[("command", &command), ("reduce", &line)]);
     }

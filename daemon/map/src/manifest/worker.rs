@@ -19,11 +19,12 @@ use gaggle_worker::settings::{SUBMISSION_VARIABLE, Settings};
 use gaggle_worker::wire::Wire;
 use std::collections::{BTreeSet, HashSet};
 
-/// A worker of the Workflow `owner`.
-pub(super) fn pod(spec: &Spec, plan: &Plan, owner: &str) -> Parts {
+pub(super) fn pod(spec: &Spec, plan: &Plan, work: &Work<'_>) -> Parts {
+    let owner = &work.name;
     let settings = Settings {
         timeout_seconds: spec.policy.timeout.map(whole_seconds),
         allows_oom_kills: spec.policy.allows_oom_kills,
+        most_memory: work.placement.sizes.map(|sizes| sizes.most),
         counts_failures: spec.policy.max_fails.is_some(),
         limits_threads: spec.resources.limits_threads,
         has_includes: plan.files.includes.is_some(),

@@ -4,14 +4,15 @@ use super::pod::{self, DATA, KEPT_SECONDS, Parts, RECIPE};
 use super::script::{self, BATCH_DIRECTORY, PACKED_DIRECTORY, TASK_DIRECTORY};
 use super::{affinity, worker};
 use crate::plan::layout::{BATCHES, INPUTS, TASKS, WORKER};
-use crate::plan::{Plan, Pods, Reduce, Step, Task, Work, escape};
+use crate::plan::{Plan, Pods, Reduce, Step, Task, Work, escape, sizing};
 use crate::spec::Spec;
 use gaggle_base::platform::to_bytes;
 use gaggle_sched::scheduler::{AVOID_NODES, AWAIT_READS, READS};
 use gaggle_worker::NODE_LABEL;
+use gaggle_worker::settings::FAILED_VARIABLE;
 use gaggle_workflow::limits::MAX_VALUE_BYTES;
 use gaggle_workflow::names::{API_VERSION, DISPLAY_NAME};
-use gaggle_workflow::pool::{self, QUEUE, TaskList};
+use gaggle_workflow::pool::{self, FAILED_OUTPUT, KEY_OUTPUT, QUEUE, TaskList};
 use k8s_openapi::api::core::v1::{Affinity, Container, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Serialize;
@@ -23,6 +24,7 @@ const OWNER: &str = "{{workflow.name}}";
 const MAX_PREFIX_CHARS: usize = 30;
 /// The waits before retries, as in a queue.
 const BACKOFF: [(&str, &str); 3] = [("duration", "2s"), ("factor", "3"), ("cap", "5m")];
+const POOL_OUTPUTS: [&str; 2] = [KEY_OUTPUT, FAILED_OUTPUT];
 
 type Strings = BTreeMap<String, String>;
 
@@ -51,6 +53,7 @@ struct Template {
     name: &'static str,
     steps: Option<Vec<[Call; 1]>>,
     inputs: Option<Parameters>,
+    outputs: Option<Parameters>,
     annotations: Option<Strings>,
     metadata: Option<ObjectMeta>,
     container: Option<Container>,
@@ -100,6 +103,11 @@ impl Workflow {
             let pool = Template {
                 name: pool::STEP,
                 annotations: Some([(QUEUE.into(), json!(task_list(spec, plan, work)).to_string())].into()),
+                // The queue gives them their values.
+                outputs: work
+                    .reduce
+                    .as_ref()
+                    .map(|_| parameters(POOL_OUTPUTS.map(|name| (name.into(), String::new())).into())),
                 steps: Some(vec![[call(&worker, Strings::new())]]),
                 ..Template::default()
             };
@@ -112,7 +120,12 @@ impl Workflow {
             templates.push(template);
         }
         if let Some(reduce) = &work.reduce {
-            let values = Strings::from([("key".into(), reduce.key.clone())]);
+            let of_pool =
+                |name: &str| (name.into(), format!("{{{{steps.{}.outputs.parameters.{name}}}}}", pool::STEP));
+            let values = match is_queue {
+                true => Strings::from(POOL_OUTPUTS.map(of_pool)),
+                false => Strings::from([(KEY_OUTPUT.into(), reduce.key.clone())]),
+            };
             let template = reduce_template(spec, plan, work, reduce, &values);
             steps.push([call(&template, values)]);
             templates.push(template);
@@ -233,11 +246,17 @@ fn reduce_template(spec: &Spec, plan: &Plan, work: &Work<'_>, reduce: &Reduce, v
     // The worker's program takes the results out of the journals.
     pod.annotations.insert(gaggle_worker::WORKER.into(), "true".into());
     pod.mount_data(BATCH_DIRECTORY, &directory(plan, work)).read_only = Some(true);
-    with_worker_program(template(spec, work, Step::Reduce, pod, values))
+    pod.set(FAILED_VARIABLE, &tag(FAILED_OUTPUT));
+    let mut template = template(spec, work, Step::Reduce, pod, values);
+    // No command may be there to give it more.
+    if let Some((sizes, container)) = work.placement.sizes.zip(template.container.as_mut()) {
+        pod::set_limit(container, "memory", &sizing::quantity(sizes.most));
+    }
+    with_worker_program(template)
 }
 
 fn worker_template(spec: &Spec, plan: &Plan, work: &Work<'_>) -> Template {
-    let template = template(spec, work, Step::Map, worker::pod(spec, plan, &work.name), &Strings::new());
+    let template = template(spec, work, Step::Map, worker::pod(spec, plan, work), &Strings::new());
     // The queue retries tasks.
     Template { name: WORKER, retry_strategy: None, ..with_worker_program(template) }
 }
@@ -262,6 +281,9 @@ fn task_list(spec: &Spec, plan: &Plan, work: &Work<'_>) -> TaskList {
         retries: spec.policy.retries.into(),
         max_fails: work.placement.max_fails.map(|limit| limit as u64),
         limits_memory: spec.resources.memory.is_some(),
+        sizes: work.placement.sizes,
+        reduce: work.reduce.as_ref().map(|reduce| reduce.key.clone()),
+        allow_fails: work.placement.allow_fails,
     }
 }
 
@@ -292,8 +314,13 @@ fn template(spec: &Spec, work: &Work<'_>, step: Step, mut pod: Parts, fields: &S
     }
 }
 
+fn parameters(values: Strings) -> Parameters {
+    Parameters {
+        parameters: values.into_iter().map(|(name, value)| Parameter { name, value: Some(value) }).collect(),
+    }
+}
+
 fn call(template: &Template, values: Strings) -> Call {
-    let parameters = values.into_iter().map(|(name, value)| Parameter { name, value: Some(value) }).collect();
     let name = template.name;
-    Call { name, template: name, arguments: Parameters { parameters }, with_items: None }
+    Call { name, template: name, arguments: parameters(values), with_items: None }
 }

@@ -27,8 +27,12 @@ pub(crate) async fn write(run: &Run<'_>, results: &RefCell<Results<'_>>) -> Resu
         printable(&path)
     );
     let tasks = run.plan.tasks.iter().filter(|task| excused.contains(&task.key));
-    let lines: String = tasks.map(|task| format!("{}\n", task.item)).collect();
-    write_file(&path, [HEADER, &lines].concat().as_bytes(), run.events).await
+    write_file(&path, text(tasks.map(|task| task.item.to_string())).as_bytes(), run.events).await
+}
+
+/// The list of the tasks with these names.
+pub(crate) fn text(names: impl Iterator<Item = String>) -> String {
+    names.fold(HEADER.into(), |text, name| text + &name + "\n")
 }
 
 /// Comes after the download of a complete result, or after the partial one has moved aside.

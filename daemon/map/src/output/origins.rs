@@ -67,7 +67,9 @@ pub(crate) async fn restore_receipts(run: &Run<'_>, record: &Record, receipts: &
                 results.push(Stored::new(&record.key, &workflow, vec![entry]));
             }
         };
-        Batches::new(&run.volume, recipe).read_new(take).await?;
+        let batches = Batches::new(&run.volume, recipe);
+        batches.note_unreadable().await?;
+        batches.read_new(take).await?;
     }
     for stored in results {
         let name = lost[stored.key.as_str()];

@@ -79,22 +79,30 @@ pub(crate) fn missing<'a>(
     let (failed, mut tasks): (Vec<_>, Vec<_>) = tasks.partition(|task| history.has(&task.key));
     let reduce =
         results.reduce(name).filter(|_| failed.iter().all(|task| results.excused.contains(&task.key)));
-    let mut reduce = reduce.filter(|reduce| results.get(&reduce.key).is_none() && !history.has(&reduce.key));
+    let is_reduced = tasks.is_empty() && results.reduced().is_some();
+    let mut reduce = reduce.filter(|reduce| !is_reduced && !history.has(&reduce.key));
     // The tasks of a submission avoid the same nodes.
     let own = tasks.first().and_then(|task| history.nodes.avoided_by(&task.key));
     let all = tasks.len();
     tasks.retain(|task| history.nodes.avoided_by(&task.key) == own);
     reduce.take_if(|_| tasks.len() < all);
     let avoided = history.nodes.avoided().into_iter().chain(own.cloned()).collect();
-    let memory = history.sizer.as_ref().map(|sizer| {
+    let sizes =
+        history.sizer.as_ref().filter(|_| !tasks.is_empty()).and_then(|sizer| sizer.for_queue(results));
+    let memory = sizes.map(|sizes| sizes.first()).or_else(|| {
+        let sizer = history.sizer.as_ref()?;
         // All pods of a submission have one size.
         reduce.take_if(|_| !tasks.is_empty());
-        reduce
-            .as_ref()
-            .map_or_else(|| sizer.choose(results, &mut tasks), |reduce| sizer.for_single(&reduce.key))
+        Some(
+            reduce.as_ref().map_or_else(|| sizer.choose(results, &mut tasks), |it| sizer.for_single(&it.key)),
+        )
     });
     let done = results.plan.tasks.iter().filter(|task| results.of(task).is_some()).count();
-    let placement = Placement { avoided, memory, done, max_fails: history.failures_left(policy) };
+    // If all of these fail, an earlier reduced result may still be right. Only a command can tell.
+    let needed = usize::from(done == 0 || policy.mode != Mode::Detach);
+    let allow_fails = tasks.len().saturating_sub(needed).min(policy.allow_fails as usize);
+    let max_fails = history.failures_left(policy);
+    let placement = Placement { avoided, memory, sizes, allow_fails, done, max_fails };
     (!tasks.is_empty() || reduce.is_some()).then_some(Missing { tasks, reduce, placement })
 }
 

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, HashMap};
 
 /// How much of a failed task's log is shown.
 pub(crate) const LOG_LINES: usize = 10;
+const WITH_MORE_MEMORY: &str = "with more memory";
 /// Up to this run time, a container's start and end take a good part of a task's place.
 const SHORT_SECONDS: i64 = 3;
 /// With fewer short tasks, `--batch` saves nothing to speak of.
@@ -51,6 +52,10 @@ pub(crate) struct History {
     pub sizer: Option<Sizer>,
     /// The attempts of each task in the submissions before its last.
     pub earlier_attempts: HashMap<String, u32>,
+    /// Whether `--force` has been carried out.
+    pub has_discarded: bool,
+    /// Whether a session has ended for lack of what nodes have that are off.
+    pub was_stranded: bool,
 }
 
 impl History {
@@ -128,12 +133,21 @@ impl History {
             let why = match (self.will_grow(&key, &state), &mut self.sizer) {
                 (true, Some(sizer)) => {
                     sizer.grow(&key);
-                    "with more memory".into()
+                    WITH_MORE_MEMORY.into()
                 }
                 _ => format!("after failing on {}", self.nodes.move_task(&key).unwrap_or_default()),
             };
             self.restarts.entry(why).or_default().push(plan.describe(&key));
             *self.earlier_attempts.entry(key).or_default() += state.attempt + 1;
+        }
+    }
+
+    /// After a session [was stranded](Self::was_stranded), forgets the tasks that have neither a result nor a failure of their own.
+    pub(crate) fn resume(&mut self, results: &Results<'_>) {
+        if std::mem::take(&mut self.was_stranded) {
+            let has_own_failure =
+                |state: &State| state.has_failed() && (state.batch_of.is_some() || state.pod.is_some());
+            self.states.retain(|key, state| results.by_key(key).is_some() || has_own_failure(state));
         }
     }
 
@@ -155,6 +169,10 @@ impl History {
                 self.states.extend(state.map(|state| (key, state)));
             }
         }
+        for (key, sizes) in results.outgrown.get(submission.name()).into_iter().flatten() {
+            self.restarts.entry(WITH_MORE_MEMORY.into()).or_default().push(results.plan.describe(key));
+            *self.earlier_attempts.entry(key.clone()).or_default() += sizes.len() as u32;
+        }
         let outcomes = outcomes.into_iter().flatten().filter(|(_, outcome)| outcome.failure.is_none());
         let times = outcomes.filter_map(|(key, outcome)| Some((outcome.took, results.plan.task(key)?)));
         let longest = times.max_by_key(|(took, _)| *took);
@@ -175,7 +193,11 @@ impl History {
         self.longest = self.longest.take().max(later.longest);
         self.peak_bytes = self.peak_bytes.max(later.peak_bytes);
         self.default_memory = later.default_memory.or(self.default_memory.take());
-        self.earlier_attempts.extend(later.earlier_attempts);
+        later
+            .earlier_attempts
+            .into_iter()
+            .for_each(|(key, count)| *self.earlier_attempts.entry(key).or_default() += count);
+        self.was_stranded |= later.was_stranded;
         self.seconds.extend(later.seconds);
     }
 }

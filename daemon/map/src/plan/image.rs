@@ -44,6 +44,11 @@ impl Image {
         self.environment.as_ref().map_or(&program.image, |environment| &environment.name)
     }
 
+    /// Whether a node that answers has it.
+    pub(crate) fn is_reachable(&self) -> bool {
+        !self.builds.is_empty() && self.entrypoint.is_some()
+    }
+
     /// Whether a registry has given this digest to the build for an architecture.
     pub(crate) fn has_digest(&self, architecture: &str, digest: &str) -> bool {
         let digests = self.builds.get(architecture).and_then(|id| self.identity.0.get(id));

@@ -9,7 +9,8 @@ use super::tasks::{Plan, Task};
 use gaggle_base::listing::Kind;
 use gaggle_worker::facts::{Facts, Mark};
 use gaggle_worker::journal::{End, Record};
-use std::collections::{HashMap, HashSet};
+use gaggle_workflow::pool::reduce_key;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 
 /// A result and its task, which is `None` for the reduce step.
@@ -32,6 +33,8 @@ pub(crate) struct Results<'a> {
     pub outcomes: HashMap<String, HashMap<String, Outcome>>,
     /// The attempts that journals have newly shown to have ended, by submission, until the caller takes them.
     pub ended: HashMap<String, Vec<(String, State)>>,
+    /// The sizes that tasks have outgrown in a queue, by submission and key.
+    pub outgrown: HashMap<String, HashMap<String, BTreeSet<Option<u64>>>>,
     /// Keys of tasks whose input in a volume, or in place, changed before their result was accepted.
     pub outdated: HashSet<String>,
     /// Keys of the failed tasks that `--allow-fails` leaves out of the reduce step.
@@ -56,6 +59,7 @@ impl<'a> Results<'a> {
             adopted: none(),
             outcomes: HashMap::new(),
             ended: HashMap::new(),
+            outgrown: HashMap::new(),
             outdated: HashSet::new(),
             excused: HashSet::new(),
             refused: HashMap::new(),
@@ -101,6 +105,15 @@ impl<'a> Results<'a> {
             .or_else(|| self.outcomes.get(&stored.workflow)?.get(&stored.key)?.facts.as_ref())
     }
 
+    /// The keys of the results in the volume's directories that were accepted, or that this submission has recorded.
+    pub(crate) fn in_directories(&self, submission: &str) -> Vec<String> {
+        let accepted =
+            self.stored.values().filter(|stored| stored.packed.is_none()).map(|stored| &stored.key);
+        let outcomes = self.outcomes.get(submission).into_iter().flatten();
+        let recorded = outcomes.filter(|(key, outcome)| outcome.failure.is_none() && self.get(key).is_none());
+        accepted.chain(recorded.map(|(key, _)| key)).cloned().collect()
+    }
+
     /// Whether a journal says that all files of this result were stored.
     pub(crate) fn is_recorded(&self, stored: &Stored) -> bool {
         let outcome = self.outcomes.get(&stored.workflow).and_then(|outcomes| outcomes.get(&stored.key));
@@ -141,6 +154,11 @@ impl<'a> Results<'a> {
     /// Takes in a line of a journal. Returns its key if that task has newly succeeded: a journal may repeat a line.
     pub(crate) fn record(&mut self, Found { workflow, mtime_ns, record }: Found) -> Option<String> {
         let task = self.plan.task(&record.key)?;
+        if record.is_outgrown() {
+            let sizes = self.outgrown.entry(workflow).or_default().entry(record.key).or_default();
+            sizes.insert(record.facts?.peak_bytes);
+            return None;
+        }
         let failure = match record.end {
             End::Packed { suffix, content } => {
                 let stored = Stored::packed(task, &workflow, mtime_ns, &suffix, content);
@@ -173,8 +191,12 @@ impl<'a> Results<'a> {
     /// The reduce step, if the submission `next` produces the results that are missing. Running a task again may give
     /// another result under the same key, so the submissions are part of this step's key.
     pub(crate) fn reduce(&self, next: &str) -> Option<Reduce> {
+        self.reduce_without(&self.excused, next)
+    }
+
+    fn reduce_without(&self, excused: &HashSet<String>, next: &str) -> Option<Reduce> {
         let recipe = self.plan.reduce_recipe()?;
-        let tasks = Vec::from_iter(self.plan.tasks.iter().filter(|task| !self.excused.contains(&task.key)));
+        let tasks = Vec::from_iter(self.plan.tasks.iter().filter(|task| !excused.contains(&task.key)));
         let sources = tasks.iter().map(|task| match self.of(task) {
             Some(stored) => (stored.key.as_str(), stored.workflow.as_str()),
             None => (task.key.as_str(), next),
@@ -196,9 +218,23 @@ impl<'a> Results<'a> {
         })
     }
 
-    /// The key of the reduce step over the present results.
+    /// The keys that the reduce step over the present results can have. The first is that of a submission of its own. The others are
+    /// of the queues in which all excused tasks have failed. Only their number is in such a key, since a retry can only lower it.
+    pub(crate) fn reduce_keys(&self) -> Vec<String> {
+        let has_all_failures = |outcomes: &HashMap<String, Outcome>| {
+            let has_failed = |key| outcomes.get(key).is_some_and(|outcome| outcome.failure.is_some());
+            !self.excused.is_empty() && self.excused.iter().all(has_failed)
+        };
+        let queues = self.outcomes.iter().filter(|(_, outcomes)| has_all_failures(outcomes));
+        let partial = BTreeSet::from_iter(queues.map(|(name, _)| name)).into_iter().filter_map(|name| {
+            Some(reduce_key(&self.reduce_without(&HashSet::new(), name)?.key, self.excused.len()))
+        });
+        self.reduce("").map(|own| own.key).into_iter().chain(partial).collect()
+    }
+
+    /// The one of those that has a result, or else the first.
     pub(crate) fn reduce_key(&self) -> Option<String> {
-        Some(self.reduce("")?.key)
+        self.reduce_keys().into_iter().min_by_key(|key| self.get(key).is_none())
     }
 
     /// The result of that step.

@@ -1,28 +1,23 @@
-//! `--memory auto`: how much memory the tasks of each submission get.
+//! `--memory auto`: the sizes that a queue starts from, and without a queue how much memory the tasks of each submission get.
 
 use super::results::Results;
 use super::tasks::Task;
-use crate::spec::{BatchSize, MIN_AUTO_BYTES, Spec};
+use crate::spec::{BatchSize, Spec};
 use gaggle_base::capacity::NodeCapacity;
+use gaggle_workflow::sizing::{MIN_BYTES, STEP_BYTES, Sizes, learn};
 use std::collections::{HashMap, HashSet};
 
 const MIB: u64 = 1 << 20;
-/// Sizes are multiples of this.
-const STEP_BYTES: u64 = 32 * MIB;
 /// On Kubernetes the role `edit` cannot see the nodes. These stand in for them.
 const ASSUMED_BYTES_PER_CPU: u64 = 2 << 30;
 const ASSUMED_MAX_BYTES: u64 = 32 << 30;
 const ASSUMED_PLACES: usize = 10;
 
 pub(crate) struct Sizer {
-    /// The most that a task can get without leaving CPUs of some node idle.
-    share: u64,
-    /// What the largest node has for tasks. A quarter of its memory is left to its other pods and to its owner.
-    most: u64,
-    /// The tasks that give each place one pod.
-    first_round: usize,
-    /// What an earlier run has learnt.
-    remembered: Option<u64>,
+    /// A quarter of a node's memory is left to its other pods and to its owner.
+    sizes: Sizes,
+    /// A queue chooses the sizes.
+    pub has_queue: bool,
     /// The size of each task's last submission, by key.
     given: HashMap<String, u64>,
     /// The tasks that wait for a larger size.
@@ -44,30 +39,41 @@ impl Sizer {
         let places =
             usable.map(|(places, _)| places as usize).reduce(usize::saturating_add).unwrap_or(ASSUMED_PLACES);
         let per_pod = if let Some(BatchSize::Tasks(count)) = spec.policy.batch { count } else { 1 };
-        let whole = |bytes: u64| (bytes - bytes % STEP_BYTES).max(MIN_AUTO_BYTES);
+        let whole = |bytes: u64| (bytes - bytes % STEP_BYTES).max(MIN_BYTES);
         Self {
-            share: whole(share),
-            most: whole(most),
-            first_round: places.saturating_mul(per_pod),
-            remembered,
+            sizes: Sizes {
+                share: whole(share),
+                most: whole(most),
+                samples: places.saturating_mul(per_pod),
+                known: remembered,
+            },
+            has_queue: false,
             given: HashMap::new(),
             killed: HashSet::new(),
         }
     }
 
-    /// Half as much again as nine in ten of the results needed. `None` if none was measured.
+    /// `None` if no result was measured.
     pub(crate) fn learnt(results: &Results<'_>) -> Option<u64> {
-        let peaks = results.plan.tasks.iter().filter_map(|task| results.facts(results.of(task)?)?.peak_bytes);
-        let mut peaks: Vec<_> = peaks.collect();
-        peaks.sort_unstable();
-        let peak = *peaks.get(peaks.len() * 9 / 10)?;
-        Some((peak.saturating_mul(3) / 2).next_multiple_of(STEP_BYTES).max(MIN_AUTO_BYTES))
+        learn(
+            results
+                .plan
+                .tasks
+                .iter()
+                .filter_map(|task| results.facts(results.of(task)?)?.peak_bytes)
+                .collect(),
+        )
+    }
+
+    /// `None` without a queue.
+    pub(crate) fn for_queue(&self, results: &Results<'_>) -> Option<Sizes> {
+        self.has_queue.then(|| Sizes { known: Self::learnt(results).or(self.sizes.known), ..self.sizes })
     }
 
     /// Narrows the missing tasks to those of the next submission, and returns their size. While nothing is known, that
     /// has one pod for each place, and is repeated until one of them fits. Otherwise the killed tasks come last.
     pub(crate) fn choose(&self, results: &Results<'_>, tasks: &mut Vec<&Task>) -> u64 {
-        let known = Self::learnt(results).or(self.remembered);
+        let known = Self::learnt(results).or(self.sizes.known);
         let sufficient =
             self.given.iter().filter(|(key, _)| results.get(key).is_some()).map(|(_, size)| *size).min();
         let (killed, fresh): (Vec<&Task>, Vec<&Task>) =
@@ -78,10 +84,10 @@ impl Sizer {
             return size;
         }
         *tasks = fresh;
-        if known.is_none() && self.given.is_empty() && tasks.len() > 2 * self.first_round {
-            tasks.truncate(self.first_round);
+        if known.is_none() && self.given.is_empty() && tasks.len() > 2 * self.sizes.samples {
+            tasks.truncate(self.sizes.samples);
         }
-        known.or(sufficient).unwrap_or(self.share).min(self.most)
+        Sizes { known: known.or(sufficient), ..self.sizes }.first()
     }
 
     /// The size of the reduce step or of a shell, which may need more than any task.
@@ -90,7 +96,7 @@ impl Sizer {
     }
 
     fn larger(&self, key: &str) -> u64 {
-        self.given.get(key).map_or(0, |size| 2 * size).max(self.share).min(self.most)
+        self.sizes.larger(self.given.get(key).copied().unwrap_or(0))
     }
 
     pub(crate) fn submitted(&mut self, keys: Vec<String>, size: u64) {
@@ -100,13 +106,18 @@ impl Sizer {
         }
     }
 
+    /// A queue gives these tasks every size that could help.
+    pub(crate) fn leave_to_queue(&mut self, keys: Vec<String>) {
+        self.submitted(keys, self.sizes.most);
+    }
+
     /// The largest size so far.
     pub(crate) fn largest(&self) -> Option<u64> {
         self.given.values().copied().max()
     }
 
     pub(crate) fn can_grow(&self, key: &str) -> bool {
-        self.given.get(key).is_none_or(|size| *size < self.most)
+        self.given.get(key).is_none_or(|size| *size < self.sizes.most)
     }
 
     pub(crate) fn grow(&mut self, key: &str) {

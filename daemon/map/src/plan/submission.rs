@@ -3,6 +3,8 @@
 use super::layout::batch_key;
 use super::stored::Reduce;
 use super::tasks::Task;
+use gaggle_workflow::pool::is_reduce_key;
+use gaggle_workflow::sizing::Sizes;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeSet;
@@ -57,6 +59,10 @@ pub(crate) struct Placement {
     pub avoided: BTreeSet<String>,
     /// Set with `--memory auto`, in bytes.
     pub memory: Option<u64>,
+    /// Set if a queue chooses the later sizes.
+    pub sizes: Option<Sizes>,
+    /// After so many failed tasks, a queue still lets the reduce step run.
+    pub allow_fails: usize,
     /// The tasks that have a result.
     pub done: usize,
     /// What is left of `--max-fails`.
@@ -78,6 +84,10 @@ pub(crate) struct Submission {
     /// Set if its pods are workers or batches. May be missing once it has finished.
     pub members: Option<Members>,
     pub retries: u32,
+    /// Whether its queue gives tasks more memory.
+    pub sizes_memory: bool,
+    /// What a Workflow's pods call their image.
+    pub image: String,
     /// Whether a Secret of its name belongs to it.
     pub has_secret: bool,
     /// Whether its pods mount a served claim of its name.
@@ -134,6 +144,11 @@ impl Submission {
                 self.members = Some(members);
             }
         }
+    }
+
+    /// Whether this is the key of its reduce step, with or without all tasks.
+    pub(crate) fn is_reduce(&self, key: &str) -> bool {
+        self.reduce.as_ref().is_some_and(|whole| is_reduce_key(whole, key))
     }
 
     /// The key of each pod, with that of the reduce step.

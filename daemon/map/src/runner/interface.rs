@@ -26,6 +26,21 @@ pub(crate) trait Runner {
         Ok(Vec::new())
     }
 
+    /// Whether tasks would go through a queue.
+    async fn has_queue(&self) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Whether the image of a submission is out of reach, and can be made again.
+    async fn lacks_image(&self, _: &Submission) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Makes such an image of [`Self::open`] again, with the same id.
+    async fn restore(&self, image: &Image) -> Result<Image> {
+        Ok(image.clone())
+    }
+
     /// What pods must be fitted to on Kubernetes, after [`Self::check`].
     fn pod_profile(&self) -> Option<Profile> {
         None

@@ -67,6 +67,8 @@ pub(crate) struct Tracker {
     pub attempts: HashMap<String, Attempt>,
     /// What each worker has been running for a while, by its pod.
     pub running: HashMap<String, Running>,
+    /// Whether its queue cannot read one of its files.
+    pub is_stuck: bool,
     /// Keys that have succeeded, until the caller takes them.
     pub succeeded: Vec<String>,
     /// The attempts that have ended, until the caller takes them. One may appear more than once.
@@ -88,7 +90,7 @@ pub(crate) struct Followed<'a> {
 impl Followed<'_> {
     pub(crate) fn progress(&self, now: Timestamp) -> TaskProgress {
         let tracker = self.tracker.borrow();
-        let tasks = tracker.attempts.iter().filter(|(key, _)| self.submission.reduce.as_ref() != Some(key));
+        let tasks = tracker.attempts.iter().filter(|(key, _)| !self.submission.is_reduce(key));
         let count =
             |is_wanted: fn(&Stage) -> bool| tasks.clone().filter(|(_, it)| is_wanted(&it.stage)).count();
         let counts = tracker.tally.as_ref().map(|tally| tally.counts).unwrap_or_else(|| Counts {
@@ -123,7 +125,7 @@ impl Followed<'_> {
         match self.plan.task(key) {
             Some(task) => task.item.title(),
             None if is_container_key(key) => key.into(),
-            None if self.submission.reduce.as_deref() == Some(key) => "--reduce".into(),
+            None if self.submission.is_reduce(key) => "--reduce".into(),
             None => "a task of another run".into(),
         }
     }
@@ -133,6 +135,13 @@ impl Tracker {
     /// The key of the task that a worker is known to run. Any other key stays as it is.
     fn task_of<'a>(&'a self, key: &'a str) -> &'a str {
         self.running.get(key).map_or(key, |running| &running.key)
+    }
+
+    /// The keys of the pods that have not ended, or of the tasks that those run.
+    pub(crate) fn open_keys(&self) -> impl Iterator<Item = &str> {
+        let open =
+            self.attempts.iter().filter(|(_, it)| !matches!(it.stage, Stage::Succeeded(_) | Stage::Failed));
+        open.map(|(key, _)| self.task_of(key))
     }
 
     /// Without states.

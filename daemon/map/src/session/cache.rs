@@ -1,6 +1,7 @@
 //! Keeps the [`Results`] of a run in step with its volume.
 
 use crate::plan::decide::{self, Verdict};
+use crate::plan::layout::TASKS;
 use crate::plan::{Results, Seal, Stored, Task};
 use crate::run::Run;
 use crate::runner::interface::{Namespace, Runner};
@@ -48,12 +49,15 @@ impl<'a> Cache<'a> {
         let missing: BTreeSet<_> =
             plan.tasks.iter().flat_map(Task::keys).filter(|key| is_missing(key)).collect();
         let missing = Vec::from_iter(missing);
+        self.run.batches.note_unreadable().await?;
         // The journals come first, since they have the facts of a batch's results.
         self.read_journals(&mut Vec::new()).await?;
         self.admit(async || volume.list(&missing).await).await?;
-        let reduce = self.results.borrow().reduce_key();
-        let Some(key) = reduce.filter(|key| is_missing(key)) else { return Ok(()) };
-        self.admit(async || Ok(Vec::from_iter(volume.get(&key).await?))).await
+        let keys = self.results.borrow().reduce_keys();
+        for key in keys.iter().filter(|_| self.results.borrow().reduced().is_none()) {
+            self.admit(async || Ok(Vec::from_iter(volume.get(key).await?))).await?;
+        }
+        Ok(())
     }
 
     /// Takes in what the journals have gained. Adds the keys that have succeeded to `succeeded`.
@@ -96,6 +100,12 @@ impl<'a> Cache<'a> {
             found = list().await?;
             found.retain(|stored| seen.contains(&(stored.key.clone(), stored.workflow.clone())));
         }
+        // A result that only nodes have which are off counts as missing.
+        let Run { volume, .. } = self.run;
+        let keys = Vec::from_iter(found.iter().map(|stored| stored.key.as_str()));
+        let lost = volume.store.unreadable(&volume.root.join(TASKS), &keys).await?;
+        let lost: HashSet<_> = lost.iter().filter_map(|path| path.split('/').next()).collect();
+        found.retain(|stored| !lost.contains(stored.key.as_str()));
         let common = &Common::new();
         // Without a journal, only its Workflow knew whether a pod stored all its files. Release 0.2.0 sealed no result that it collected.
         let is_unconfirmed = |stored: &Stored| {

@@ -4,8 +4,9 @@
 //! The session of the whole plan comes afterwards. It finds their results, and runs the reduce step.
 
 use super::board::Board;
+use super::rescue::Stranded;
 use super::setting::Setting;
-use super::steps::INTERRUPTED;
+use super::steps::{INTERRUPTED, Session};
 use crate::event::{Activity, Counts, Event, Events};
 use crate::inputs::hashing::Hashing;
 use crate::output::clashes;
@@ -25,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 /// Each later wave waits until the time since the start has doubled, so hours of hashing give about a dozen.
 const FIRST_AFTER: Duration = Duration::from_secs(2);
 
-/// What waves leave to the session of the whole plan.
+/// What a session leaves to the next, as waves do to that of the whole plan.
 #[derive(Default)]
 pub(crate) struct Earlier {
     pub history: History,
@@ -168,7 +169,11 @@ impl HeadStart<'_> {
                         return Ok(false);
                     }
                     session.begin().await?;
-                    session.run_tasks().await.map(|_| true)
+                    match session.run_tasks().await {
+                        // What is left is for the session of the whole plan.
+                        Err(error) if error.is::<Stranded>() => Ok(true),
+                        ended => ended.map(|_| true),
+                    }
                 };
                 match cancel.run_until_cancelled(work).await.transpose()? {
                     Some(false) => return Ok(None),
@@ -177,13 +182,9 @@ impl HeadStart<'_> {
                 }
                 // What is missing after an error here is downloaded at the end.
                 _ = session.deliverer.catch_up().await;
-                let results = &mut *session.cache.results.borrow_mut();
-                let done = results.deliveries().len();
+                let done = session.cache.results.borrow().deliveries().len();
                 board.end(index, Counts { total: items.len(), done, failed: items.len() - done });
-                Ok(Some(Earlier {
-                    history: session.history.take(),
-                    outdated: std::mem::take(&mut results.outdated),
-                }))
+                Ok(Some(Earlier::take_from(session)))
             });
             ended.await
         }
@@ -191,6 +192,11 @@ impl HeadStart<'_> {
 }
 
 impl Earlier {
+    pub(super) fn take_from(session: &Session<'_>) -> Self {
+        let outdated = std::mem::take(&mut session.cache.results.borrow_mut().outdated);
+        Self { history: session.history.take(), outdated }
+    }
+
     fn add(&mut self, mut wave: Self) {
         wave.history.stop = wave.history.stop.or(self.history.stop.take());
         self.history.merge(wave.history);

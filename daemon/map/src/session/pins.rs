@@ -11,6 +11,7 @@ use crate::run::Run;
 use crate::store::{Location, MapVolume, PIN_LIFETIME, pin_path};
 use anyhow::Result;
 use axum::http::Method;
+use gaggle_workflow::pool::reduce_key;
 use k8s_openapi::jiff::Timestamp;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashSet};
@@ -39,6 +40,8 @@ fn of_work(plan: &Plan, work: &Work<'_>) -> Pin {
     plan.files.working_directories(work.reduce.is_some()).for_each(|(hash, _)| pin.add(None, INCLUDES, hash));
     plan.uploaded_references().for_each(|placed| pin.add(None, REFERENCES, &placed.hash));
     if let Some(reduce) = &work.reduce {
+        (1..=work.placement.allow_fails)
+            .for_each(|failed| pin.add(None, TASKS, &reduce_key(&reduce.key, failed)));
         pin.add(None, INPUTS, &reduce.list);
         let local = reduce.elsewhere.values().filter(|stored| stored.packed.is_none());
         local.for_each(|stored| pin.add(None, INPUTS, &stored.hash()));

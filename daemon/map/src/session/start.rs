@@ -1,6 +1,7 @@
 //! From a description to a finished run, and what happens on Ctrl-C.
 
-use super::head_start::HeadStart;
+use super::head_start::{Earlier, HeadStart};
+use super::rescue::Stranded;
 use super::room;
 use super::setting::{Backend, Setting};
 use super::steps::{INTERRUPTED, Session};
@@ -117,15 +118,22 @@ impl<'a> Gathered<'a> {
                 items: &items,
                 bytes: sizes.all,
             };
-            let earlier = head_start.run(&mut hashing, interrupt).await?;
+            let mut earlier = head_start.run(&mut hashing, interrupt).await?;
             let files = allow(interrupt, hashing.finish(events)).await?;
-            let plan = &Plan::new(&spec.program, command, image, (items, files));
-            let finished = setting.with_session(plan, events, async |session| {
-                session.history.replace(earlier.history);
-                session.cache.results.borrow_mut().outdated = earlier.outdated;
-                finish(session, interrupt).await
-            });
-            finished.await
+            let mut plan = Plan::new(&spec.program, command, image, (items, files));
+            loop {
+                let finished = setting.with_session(&plan, events, async |session| {
+                    session.history.replace(earlier.history);
+                    session.cache.results.borrow_mut().outdated = earlier.outdated;
+                    (finish(session, interrupt).await, Earlier::take_from(session))
+                });
+                match finished.await {
+                    (Err(error), left) if error.is::<Stranded>() => earlier = left,
+                    (ended, _) => return ended,
+                }
+                events.note("running what is left without the nodes that are off");
+                plan.image = allow(interrupt, backend.runner.restore(&plan.image)).await?;
+            }
         };
         let ended = ended.await;
         // A run that reaches its summary has reported them.

@@ -8,6 +8,7 @@ use super::logs::Logs;
 use super::other_files::OtherFiles;
 use super::pace::Pace;
 use super::pins::Pins;
+use super::rescue::{Rescuer, Stranded};
 use super::supervisor::Supervisor;
 use super::upload::Upload;
 use crate::cluster::{reason, unique_name};
@@ -38,8 +39,8 @@ use tokio_util::sync::CancellationToken;
 
 /// From this many tasks on, `--batch` is mentioned before they run on Kubernetes.
 const MANY_TASKS: usize = 1000;
-const NEEDS_COMMAND: &str =
-    "on this cluster the command enforces --max-fails, so it must keep running; leave out --detach";
+const NEEDS_COMMAND: &str = "on this cluster the command carries out --max-fails and --memory auto, so it must keep running; \
+                             leave out --detach";
 pub(crate) const INTERRUPTED: &str =
     "interrupted; finished tasks are kept, so repeat the command to continue";
 
@@ -64,6 +65,7 @@ impl<'a> Session<'a> {
     pub(crate) async fn run(&self) -> Result<()> {
         let Run { spec, events, .. } = self.run;
         self.begin().await?;
+        self.history.borrow_mut().resume(&self.cache.results.borrow());
         let flow = if spec.resources.sizes_memory { self.run_sized().await } else { self.run_tasks().await };
         let is_submitted = flow?.is_break();
         if spec.policy.mode == Mode::Detach {
@@ -146,7 +148,8 @@ impl<'a> Session<'a> {
     async fn run_sized(&self) -> Result<ControlFlow<()>> {
         let note = &notes::of_output(self.run, notes::MEMORY)?;
         let remembered = notes::read(self.run, note).await;
-        let sizer = Sizer::new(self.run.spec, &self.runner.nodes().await?, remembered);
+        let mut sizer = Sizer::new(self.run.spec, &self.runner.nodes().await?, remembered);
+        sizer.has_queue = self.runner.has_queue().await?;
         self.history.borrow_mut().sizer = Some(sizer);
         let flow = self.run_tasks().await?;
         let learnt = Sizer::learnt(&self.cache.results.borrow());
@@ -245,8 +248,9 @@ impl<'a> Session<'a> {
     async fn submit_missing(&self) -> Result<ControlFlow<()>> {
         let Run { spec, plan, events, .. } = self.run;
         let policy = &spec.policy;
-        let mut is_checked = policy.force;
-        if policy.force {
+        let discards = policy.force && !std::mem::replace(&mut self.history.borrow_mut().has_discarded, true);
+        let mut is_checked = discards;
+        if discards {
             self.check().await?;
             let keys = plan.tasks.iter().flat_map(Task::keys).filter(|key| !self.history.borrow().has(key));
             self.cache.discard(keys.collect()).await?;
@@ -279,7 +283,8 @@ impl<'a> Session<'a> {
             let mut work = decide::work(name, missing, division, policy);
             let is_unwatched =
                 policy.mode == Mode::Detach && matches!(work.pods, Pods::Tasks | Pods::Batches);
-            ensure!(!is_unwatched || policy.max_fails.is_none(), Usage(NEEDS_COMMAND.into()));
+            let needs_command = policy.max_fails.is_some() || spec.resources.sizes_memory;
+            ensure!(!(is_unwatched && needs_command), Usage(NEEDS_COMMAND.into()));
             let rest = self.upload(kind, &mut work).await?;
             let Some(created) = self.submit(&work).await? else {
                 if self.attach().await?.is_break() {
@@ -369,6 +374,9 @@ impl<'a> Session<'a> {
         let age =
             submission.created.and_then(|created| Timestamp::now().duration_since(created).try_into().ok());
         let _shown = events.begin(Activity::Following(age.unwrap_or_default()));
+        if let Some(sizer) = self.history.borrow_mut().sizer.as_mut().filter(|_| submission.sizes_memory) {
+            sizer.leave_to_queue(submission.members.iter().flatten().flatten().cloned().collect());
+        }
         let tally = submission.members.as_ref().map(|members| Tally::new(plan, members));
         let tracker = &RefCell::new(Tracker { tally, retries: submission.retries, ..Tracker::default() });
         let followed = Followed { plan, submission, tracker };
@@ -392,6 +400,15 @@ impl<'a> Session<'a> {
         };
         let has_stopped = &Cell::new(false);
         let supplying = Supplier { run, runner, namespace, submission, has_stopped }.supply();
+        let rescuer = Rescuer { run, runner, results: &self.cache.results, followed };
+        let is_replaced = &Cell::new(false);
+        let rescuing = async {
+            rescuer.watch(pace.clone()).await;
+            events.note(format!("stopping {name}: {Stranded}"));
+            is_replaced.set(true);
+            runner.stop(name).await?;
+            std::future::pending::<Result<Infallible>>().await
+        };
         let end = CancellationToken::new();
         let following = async {
             let _end = end.drop_guard_ref();
@@ -399,7 +416,7 @@ impl<'a> Session<'a> {
                 biased;
                 // Before the upload begins, which must know that it can wait for pods.
                 never = pace.follow(tracker) => match never {},
-                Err(error) = future::try_join(uploading, supplying) => {
+                Err(error) = future::try_join3(uploading, supplying, rescuing) => {
                     // Its remaining tasks would wait for ever. This error is the one to act on.
                     _ = self.stop().await.inspect_err(|error| events.warn(format!("cannot stop {name}: {error:#}")));
                     Err(error)
@@ -426,6 +443,12 @@ impl<'a> Session<'a> {
         if submission.stage == Lifecycle::Running && !has_stopped.get() {
             supervisor.conclude(history);
         }
-        Ok(())
+        if is_replaced.get() {
+            self.history.borrow_mut().stop = None;
+        } else if !rescuer.lacks_results().await? {
+            return Ok(());
+        }
+        self.history.borrow_mut().was_stranded = true;
+        Err(Stranded.into())
     }
 }

@@ -137,10 +137,7 @@ impl<'a> Upload<'a> {
         for placed in plan.uploaded_references() {
             others.push(tree(&root.join(REFERENCES), &placed)?);
         }
-        let mut files = inputs.iter().chain(&others).flat_map(|(_, files)| files);
-        if let Some(file) = files.find(|file| has_changed(plan, &file.source)) {
-            bail!("{} changed while it was read; repeat the command", printable(&file.source));
-        }
+        check_unchanged(plan, inputs.iter().chain(&others))?;
         let has_files =
             inputs.iter().chain(&others).any(|(_, files)| !files.is_empty()) || !packed.is_empty();
         let progress = Rc::new(run.events.transfer());
@@ -241,6 +238,44 @@ impl<'a> Upload<'a> {
             events.note(format!("upload: {summary}"));
         }
         Ok(())
+    }
+}
+
+/// Sends again what these tasks read, where only nodes have it that are off. Their reads then go on.
+pub(super) async fn resend<'a>(run: &Run<'a>, tasks: &[&Task], pace: Rc<Pace<'a>>) -> Result<()> {
+    let Run { plan, events, volume: Volume { store, root }, .. } = run;
+    let lost_in = async |directory: &str, hashes: Vec<&str>| {
+        let paths = store.unreadable(&root.join(directory), &hashes).await?;
+        anyhow::Ok(HashSet::<String>::from_iter(
+            paths.iter().filter_map(|path| Some(path.split('/').next()?.into())),
+        ))
+    };
+    let mut others = Vec::new();
+    let inputs = Vec::from_iter(tasks.iter().flat_map(|task| plan.uploads(task)));
+    for (directory, places) in [(INPUTS, inputs), (REFERENCES, plan.uploaded_references().collect())] {
+        let lost = lost_in(directory, places.iter().map(|placed| placed.hash.as_str()).collect()).await?;
+        for placed in places.iter().filter(|placed| lost.contains(&placed.hash)) {
+            others.push(tree(&root.join(directory), placed)?);
+        }
+    }
+    let includes = plan.files.working_directories(true);
+    let lost = lost_in(INCLUDES, includes.clone().map(|(hash, _)| hash.as_str()).collect()).await?;
+    let includes = includes.filter(|(hash, _)| lost.contains(hash));
+    others.extend(includes.map(|(hash, files)| (root.join(INCLUDES).join(hash), files.clone())));
+    if others.is_empty() {
+        return Ok(());
+    }
+    check_unchanged(plan, others.iter())?;
+    let progress = Rc::new(events.transfer());
+    drop(store.upload(Trees { inputs: Vec::new(), others }, progress.clone(), pace).await?);
+    events.note(format!("upload of what only nodes have that are off: {}", progress.summary()));
+    Ok(())
+}
+
+fn check_unchanged<'t>(plan: &Plan, trees: impl Iterator<Item = &'t Tree>) -> Result<()> {
+    match trees.flat_map(|(_, files)| files).find(|file| has_changed(plan, &file.source)) {
+        Some(file) => bail!("{} changed while it was read; repeat the command", printable(&file.source)),
+        None => Ok(()),
     }
 }
 

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use gaggle_base::listing::Entry;
 use gaggle_worker::{journal, paths};
 use std::cell::RefCell;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 /// The submissions of all runs with one recipe.
 pub(crate) struct Batches<'a> {
@@ -16,11 +16,25 @@ pub(crate) struct Batches<'a> {
     pub root: Location,
     /// How many bytes of each journal have been read.
     read: RefCell<HashMap<String, u64>>,
+    /// The files that only nodes have which are off, as last [noted](Self::note_unreadable). Such a journal counts as missing.
+    pub unreadable: RefCell<HashSet<String>>,
+    /// The directory of all recipes, and this one's name.
+    place: (Location, String),
 }
 
 impl<'a> Batches<'a> {
     pub(crate) fn new(volume: &Volume<'a>, recipe: &str) -> Self {
-        Self { store: volume.store, root: volume.root.join(BATCHES).join(recipe), read: RefCell::default() }
+        let all = volume.root.join(BATCHES);
+        let (read, unreadable) = Default::default();
+        Self { store: volume.store, root: all.join(recipe), read, unreadable, place: (all, recipe.into()) }
+    }
+
+    pub(crate) async fn note_unreadable(&self) -> Result<()> {
+        let (all, recipe) = &self.place;
+        let paths = self.store.unreadable(all, &[recipe]).await?;
+        self.unreadable
+            .replace(paths.iter().filter_map(|path| Some(path.split_once('/')?.1.into())).collect());
+        Ok(())
     }
 
     pub(crate) async fn write_members(&self, workflow: &str, members: &Members) -> Result<()> {
@@ -34,7 +48,8 @@ impl<'a> Batches<'a> {
 
     pub(crate) async fn members(&self, workflow: &str) -> Result<Members> {
         let bytes = self.store.read(&self.root.join(workflow).join(KEYS), None).await;
-        let text = String::from_utf8(bytes.with_context(|| format!("cannot read the tasks of {workflow}"))?)?;
+        let why = || format!("cannot read the tasks of {workflow}; to do without it, end that run");
+        let text = String::from_utf8(bytes.with_context(why)?)?;
         Ok(text.lines().map(|line| line.split(' ').map(str::to_owned).collect()).collect())
     }
 
@@ -48,7 +63,7 @@ impl<'a> Batches<'a> {
             let Some((workflow, _)) = entry.path.split_once('/') else { continue };
             let offset =
                 self.read.borrow().get(&entry.path).copied().filter(|read| *read <= entry.size).unwrap_or(0);
-            if offset == entry.size {
+            if offset == entry.size || self.unreadable.borrow().contains(&entry.path) {
                 continue;
             }
             let bytes = self.store.read(&self.root.join(&entry.path), Some(offset..entry.size)).await?;

@@ -102,6 +102,11 @@ pub(crate) trait Store {
         self.list(at, u32::MAX).await
     }
 
+    /// The paths of the files, at or below these names in the directory, that only nodes have which are off.
+    async fn unreadable(&self, _at: &Location, _names: &[&str]) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+
     /// Adds hashes and link targets to entries that were listed at this path.
     async fn complete(&self, _at: &Location, _entries: &mut [Entry]) -> Result<()> {
         Ok(())

@@ -18,6 +18,7 @@ use gaggle_client_base::volume::{
 };
 use gaggle_sched::scheduler::quantity;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::ops::Range;
 use std::rc::Rc;
@@ -138,6 +139,25 @@ impl Store for SharedVolumes<'_> {
             entries.extend(listed?);
         }
         Ok(entries)
+    }
+
+    /// A daemon that has just started reaches no node, so the cluster must agree that the holders are off.
+    async fn unreadable(&self, at: &Location, names: &[&str]) -> Result<Vec<String>> {
+        let mut paths = Vec::new();
+        if names.is_empty() {
+            return Ok(paths);
+        }
+        let nodes = self.0.ride_out(async || self.0.nodes_with(String::new()).await).await?;
+        let off: BTreeSet<_> = nodes.into_iter().flatten().filter(|it| !it.ready).map(|it| it.name).collect();
+        if off.is_empty() || !self.is_writable().await? {
+            return Ok(paths);
+        }
+        for names in names.chunks(NAMES_PER_LISTING) {
+            let short = self.0.ride_out(async || self.remote(at)?.shortages(names).await).await?;
+            let lost = short.into_iter().filter(|(_, it)| it.copies == 0 && it.switch_on.is_subset(&off));
+            paths.extend(lost.map(|(path, _)| path));
+        }
+        Ok(paths)
     }
 
     async fn read(&self, at: &Location, part: Option<Range<u64>>) -> Result<Vec<u8>> {

@@ -1,7 +1,7 @@
 //! Which workers a queue keeps, how many it asks for, and when it has finished.
 
 use super::{Node, Queue, Worker};
-use gaggle_workflow::pool::{Demand, MAX_FAILS_REACHED};
+use gaggle_workflow::pool::{Demand, FAILED_OUTPUT, KEY_OUTPUT, MAX_FAILS_REACHED, reduce_key};
 use gaggle_workflow::task::Report;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -40,6 +40,7 @@ impl Queue {
     /// Dismisses the workers that should exit, and returns what the pool should have.
     pub(crate) fn review(&mut self, mut surroundings: Surroundings, now: Duration) -> Demand {
         self.faults.judge(&mut self.tasks, now);
+        self.memory.review(&self.tasks, now);
         surroundings.avoided.extend(self.faults.avoided.iter().cloned());
         let has_ended = self.report().is_some();
         let age = |since: Option<Duration>| since.map_or(Duration::ZERO, |since| now.saturating_sub(since));
@@ -52,12 +53,14 @@ impl Queue {
             let is_misplaced = surroundings.avoided.contains(&worker.node)
                 && !self.surroundings.avoided.contains(&worker.node);
             let is_idle = self.is_open && age(worker.idle_since) > MAX_IDLE;
+            let is_unfit = is_misplaced || self.is_open && self.memory.is_wrong(worker.memory);
             worker.is_dismissed |=
-                has_ended || surroundings.is_suspended || must_yield || is_misplaced || is_idle;
+                has_ended || surroundings.is_suspended || must_yield || is_unfit || is_idle;
         }
         self.surroundings = surroundings;
         Demand {
             workers: if has_ended { 0 } else { self.wanted_workers(now) },
+            memory: self.memory.wanted,
             avoided: self.avoided_nodes(now).iter().map(ToString::to_string).collect(),
             done: self.tasks.list.up_to_date.saturating_add(self.tasks.succeeded as u64),
             total: self.tasks.list.total,
@@ -76,7 +79,8 @@ impl Queue {
     }
 
     fn wanted_workers(&mut self, now: Duration) -> usize {
-        let waiting = self.tasks.backlog.len() + self.tasks.due(now).count();
+        let repeats = self.memory.due(&self.tasks, now).count();
+        let waiting = self.tasks.backlog.len() + repeats;
         let count =
             |is_counted: fn(&Worker) -> bool| self.workers.values().filter(|it| is_counted(it)).count();
         let busy = count(|worker| !worker.holding.is_empty());
@@ -92,7 +96,7 @@ impl Queue {
         let running = self.workers.values().filter_map(|worker| Some(now.saturating_sub(worker.running?.1)));
         let workers = self.pace.workers(busy + waiting, &Vec::from_iter(running), warm, now);
         // A repeat may need a node that has no worker.
-        let least = FIRST_WORKERS.max(busy + usize::from(self.tasks.due(now).next().is_some()));
+        let least = FIRST_WORKERS.max(busy + usize::from(repeats > 0));
         let paused = Vec::from_iter(self.trials.paused(&self.surroundings.ready, now));
         let held_up = self
             .workers
@@ -103,7 +107,7 @@ impl Queue {
 
     /// Once only repeats are left, the next workers go where the first of them has not failed.
     fn avoided_nodes(&self, now: Duration) -> BTreeSet<&Node> {
-        let repeat = self.tasks.due(now).next().filter(|_| self.tasks.backlog.len() == 0);
+        let repeat = self.memory.due(&self.tasks, now).next().filter(|_| self.tasks.backlog.len() == 0);
         let broken = self.false_starts.iter().filter(|(_, count)| **count >= FALSE_STARTS_OF_NODE);
         repeat
             .into_iter()
@@ -130,7 +134,13 @@ impl Queue {
                 Some(format!("{failed} of {} tasks failed", self.tasks.list.total.max(self.len() as u64)))
             }
         };
-        Some(Report { error, ..Report::default() })
+        let mut report = Report { error, ..Report::default() };
+        let list = &self.tasks.list;
+        if let Some(whole) = list.reduce.as_ref().filter(|_| has_all && failed <= list.allow_fails) {
+            let outputs = [(KEY_OUTPUT, reduce_key(whole, failed)), (FAILED_OUTPUT, failed.to_string())];
+            report.outputs.parameters = outputs.map(|(name, value)| (name.into(), value)).into();
+        }
+        Some(report)
     }
 }
 
@@ -141,7 +151,8 @@ pub(crate) fn is_due(demand: &Demand, stored: &Demand, open: usize, age: Duratio
     let needs_fewer = demand.workers < stored.workers && open > demand.workers;
     needs_more
         || needs_fewer
-        || (&demand.avoided, &demand.message) != (&stored.avoided, &stored.message)
+        || (&demand.avoided, &demand.message, demand.memory)
+            != (&stored.avoided, &stored.message, stored.memory)
         || demand.abandoned != stored.abandoned
         || (demand.done, &demand.running) != (stored.done, &stored.running) && age >= PUBLISH_EVERY
         || demand.total != stored.total

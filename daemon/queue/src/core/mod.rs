@@ -3,6 +3,7 @@
 mod backlog;
 mod demand;
 mod faults;
+mod memory;
 mod pace;
 mod running;
 mod tasks;
@@ -19,6 +20,7 @@ use faults::Faults;
 use gaggle_worker::journal::{Cause, End, Record};
 use gaggle_worker::protocol::{Ask, Begun, Ended, Lease};
 use gaggle_workflow::pool::TaskList;
+use memory::Memory;
 use pace::Pace;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,6 +37,8 @@ pub(crate) type Uid = Arc<str>;
 
 /// How far a worker looks among the repeats for one that it may take.
 const MAX_REPEATS_SEEN: usize = 1000;
+/// In the message of a container that the kernel has killed for lack of memory.
+const OOM_KILLED: &str = "OOMKilled";
 
 /// A pod that has a node.
 #[derive(Default)]
@@ -43,6 +47,8 @@ struct Worker {
     node: Node,
     /// The nodes that its pod was to avoid. If it is on one of them, no other was possible.
     avoided: BTreeSet<Node>,
+    /// The limit of its pod, in bytes.
+    memory: u64,
     /// When it first asked.
     started: Option<Duration>,
     /// How many attempts it has finished.
@@ -73,6 +79,7 @@ pub(crate) struct Queue {
     pace: Pace,
     trials: Trials,
     faults: Faults,
+    memory: Memory,
     /// Nothing is leased until the queue knows what has run, and what workers hold.
     is_open: bool,
     surroundings: Surroundings,
@@ -111,21 +118,27 @@ impl Queue {
     /// Takes in a record from the journal of this node. It may be known already.
     pub(crate) fn add_record(&mut self, record: &Record, node: &Node, now: Duration) {
         let Some(id) = self.tasks.with_key(&record.key) else { return };
-        match &record.end {
-            End::Failed(failure) => self.fail(id, failure.attempt, failure.cause == Cause::Memory, node, now),
-            _ => self.succeed(id, node),
-        }
+        let failure = if let End::Failed(failure) = &record.end { Some(failure) } else { None };
+        let lease = Lease { attempt: failure.map_or(0, |it| it.attempt), ..self.tasks.all[id].lease };
+        let peak_bytes = record.facts.as_ref().and_then(|facts| facts.peak_bytes);
+        self.end(id, &Ended { lease, failure: failure.map(|it| it.cause), peak_bytes }, node, now);
     }
 
-    fn succeed(&mut self, id: Id, node: &Node) {
-        self.tasks.set(id, State::Succeeded);
-        self.faults.note_success(&self.tasks, id, node);
-    }
-
-    fn fail(&mut self, id: Id, attempt: u32, lacked_memory: bool, node: &Node, now: Duration) {
-        self.tasks.fail(id, attempt, node.clone(), now);
-        if !(lacked_memory && self.tasks.list.limits_memory) {
-            self.faults.note_failure(&self.tasks, id, attempt, node);
+    fn end(&mut self, id: Id, ended: &Ended, node: &Node, now: Duration) {
+        let Ended { lease: Lease { attempt, .. }, failure, peak_bytes } = *ended;
+        match failure {
+            None => {
+                self.tasks.set(id, State::Succeeded);
+                self.faults.note_success(&self.tasks, id, node);
+                peak_bytes.into_iter().for_each(|bytes| self.memory.note_peak(&self.tasks, id, bytes));
+            }
+            Some(Cause::Outgrown) if self.memory.grow(&mut self.tasks, id, peak_bytes.unwrap_or(0), now) => {}
+            Some(cause) => {
+                self.tasks.fail(id, attempt, node.clone(), now);
+                if !(cause == Cause::Memory && self.tasks.list.limits_memory) {
+                    self.faults.note_failure(&self.tasks, id, attempt, node);
+                }
+            }
         }
     }
 
@@ -134,8 +147,16 @@ impl Queue {
         self.is_open = true;
     }
 
-    pub(crate) fn add_worker(&mut self, uid: &Uid, pod: &str, node: Node, avoided: BTreeSet<Node>) {
-        self.workers.insert(uid.clone(), Worker { pod: pod.into(), node, avoided, ..Worker::default() });
+    pub(crate) fn add_worker(
+        &mut self,
+        uid: &Uid,
+        pod: &str,
+        node: Node,
+        avoided: BTreeSet<Node>,
+        memory: u64,
+    ) {
+        self.workers
+            .insert(uid.clone(), Worker { pod: pod.into(), node, avoided, memory, ..Worker::default() });
     }
 
     pub(crate) fn has_heard(&self, uid: &Uid) -> bool {
@@ -154,15 +175,16 @@ impl Queue {
     /// Takes in what a worker says. Returns the leases that it must drop.
     pub(crate) fn hear(&mut self, uid: &Uid, ask: &Ask, now: Duration) -> Vec<Lease> {
         let Some(node) = self.workers.get(uid).map(|it| it.node.clone()) else { return ask.holding.clone() };
-        for Ended { lease, has_succeeded, lacked_memory } in &ask.ended {
-            let Some(id) = self.tasks.of_lease(*lease) else { continue };
-            if *has_succeeded {
-                self.succeed(id, &node);
-                self.false_starts.remove(&node);
-                self.trials.note_success(&node);
-            } else {
-                self.trials.note_failure(&node, now);
-                self.fail(id, lease.attempt, *lacked_memory, &node, now);
+        for ended in &ask.ended {
+            let Some(id) = self.tasks.of_lease(ended.lease) else { continue };
+            self.end(id, ended, &node, now);
+            match ended.failure {
+                None => {
+                    self.false_starts.remove(&node);
+                    self.trials.note_success(&node);
+                }
+                Some(Cause::Outgrown) => {}
+                Some(_) => self.trials.note_failure(&node, now),
             }
         }
         let cut_off = ask.running.map(|running| running.lease).filter(|_| self.is_stopped());
@@ -228,14 +250,20 @@ impl Queue {
 
     /// Comes after [the journal](Self::may_have_unreported) of its node was read.
     pub(crate) fn remove_worker(&mut self, uid: &Uid, exit: Exit, now: Duration) {
-        let Some(Worker { node, mut holding, finished, is_dismissed, .. }) = self.workers.remove(uid) else {
+        let Some(Worker { node, mut holding, finished, is_dismissed, memory, .. }) = self.workers.remove(uid)
+        else {
             return;
         };
         if finished == 1 && !is_dismissed {
             self.pace.add_container(now);
         }
         holding.retain(|id| self.tasks.all[*id].state == State::Leased(uid.clone()));
-        if let Exit::Failed(why) = exit {
+        if let Exit::Failed(why) = exit
+            // The kernel may have killed the worker instead of its task.
+            && !(why.contains(OOM_KILLED)
+                && holding.len() == 1
+                && holding.iter().all(|id| self.memory.grow(&mut self.tasks, *id, memory, now)))
+        {
             holding.iter().for_each(|id| self.tasks.all[*id].runs_alone = true);
             if holding.len() <= 1 {
                 match holding.pop_first() {
@@ -256,7 +284,7 @@ impl Worker {
             let is_best = !task.failed_on.contains(&self.node)
                 || task.failed_on.is_subset(&self.avoided)
                 || task.failed_on.is_superset(ready);
-            is_best && (self.holding.is_empty() || !task.runs_alone)
+            is_best && task.needs <= self.memory && (self.holding.is_empty() || !task.runs_alone)
         };
         if let Some(id) = tasks.due(now).take(MAX_REPEATS_SEEN).find(may_repeat) {
             return Some(id);

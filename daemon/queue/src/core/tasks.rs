@@ -40,6 +40,8 @@ pub(super) struct Task {
     pub failed_on: BTreeSet<Node>,
     /// A worker has failed while it held this task and others. Alone in a worker, it shows whether it was the cause.
     pub runs_alone: bool,
+    /// The least memory of its next worker. 0 until it has outgrown one.
+    pub needs: u64,
 }
 
 #[derive(Default)]
@@ -74,6 +76,7 @@ impl Tasks {
             state: State::Waiting,
             failed_on: BTreeSet::new(),
             runs_alone: false,
+            needs: 0,
         });
     }
 
@@ -125,7 +128,7 @@ impl Tasks {
     /// The attempt did not end, and does not count.
     pub(super) fn give_back(&mut self, id: Id, now: Duration) {
         let task = &self.all[id];
-        let is_new = task.failed_on.is_empty() && !task.runs_alone;
+        let is_new = task.failed_on.is_empty() && !task.runs_alone && task.needs == 0;
         self.set(id, if is_new { State::Waiting } else { State::Repeated(now) });
     }
 

@@ -1,8 +1,10 @@
 //! The queue's rules, and a seeded simulation of workers under elections, lost messages and lost pods.
 
 use super::*;
+use gaggle_worker::facts::Facts;
 use gaggle_worker::journal::{Cause, Failure};
 use gaggle_workflow::pool::{Demand, MAX_FAILS_REACHED};
+use gaggle_workflow::sizing::Sizes;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
@@ -34,16 +36,17 @@ fn opened(tasks: &str, retries: u32) -> Queue {
     let mut queue = loaded(tasks, retries);
     queue.open();
     queue.review(ready("ab"), Duration::ZERO);
-    nodes("ab").iter().for_each(|node| queue.add_worker(node, node, node.clone(), BTreeSet::new()));
+    nodes("ab").iter().for_each(|node| queue.add_worker(node, node, node.clone(), BTreeSet::new(), u64::MAX));
     queue
+}
+
+fn end_of(lease: Lease, has_succeeded: bool) -> Ended {
+    Ended { lease, failure: (!has_succeeded).then_some(Cause::Exit(1)), peak_bytes: None }
 }
 
 /// Reports these attempts, holds nothing else, and returns the next lease.
 fn ask(queue: &mut Queue, worker: &str, ended: &[(Lease, bool)], now: f64) -> Option<Lease> {
-    let ended = ended
-        .iter()
-        .map(|&(lease, has_succeeded)| Ended { lease, has_succeeded, lacked_memory: false })
-        .collect();
+    let ended = ended.iter().map(|&(lease, has_succeeded)| end_of(lease, has_succeeded)).collect();
     queue.hear(&worker.into(), &Ask { ended, ..Ask::default() }, seconds(now));
     queue.lease(&worker.into(), seconds(now)).pop()
 }
@@ -115,7 +118,7 @@ fn short_tasks_get_long_leases_and_few_workers_and_long_ones_a_worker_each() {
     queue.hear(worker, &Ask { finished: 10, finished_micros: 40_000, ..Ask::default() }, Duration::ZERO);
     let holding = queue.lease(worker, Duration::ZERO);
     assert_eq!((holding.len(), queue.review(ready("ab"), Duration::ZERO).workers), (25, 2));
-    queue.add_worker(&"c".into(), "c", "a".into(), BTreeSet::new());
+    queue.add_worker(&"c".into(), "c", "a".into(), BTreeSet::new(), u64::MAX);
     queue.hear(&"c".into(), &Ask { finished: 10, finished_micros: 40_000, ..Ask::default() }, Duration::ZERO);
     assert_eq!(queue.review(ready("ab"), Duration::ZERO).workers, 3, "two warm workers allow up to four");
     let slow = running(holding[0], 5.0);
@@ -157,7 +160,7 @@ fn workers_that_cannot_start_avoid_their_node_and_finally_end_the_run() {
     queue.open();
     for count in 1..=6 {
         assert_eq!(queue.report(), None);
-        queue.add_worker(&"w".into(), "w", "a".into(), BTreeSet::new());
+        queue.add_worker(&"w".into(), "w", "a".into(), BTreeSet::new(), u64::MAX);
         queue.remove_worker(&"w".into(), Exit::Failed("exec format error".into()), Duration::ZERO);
         assert_eq!(queue.review(ready("ab"), Duration::ZERO).avoided.is_empty(), count == 1);
     }
@@ -234,6 +237,90 @@ fn max_fails_ends_the_run_and_its_running_tasks() {
 }
 
 #[test]
+fn the_reduce_step_gets_a_key_of_its_own_after_failures_that_are_allowed() {
+    for (ends, outputs) in [("+++", "0 abcdefgh"), ("+-+", "1 abc00001"), ("-+-", "")] {
+        let mut queue = opened("- - -", 0);
+        (queue.tasks.list.reduce, queue.tasks.list.allow_fails) = (Some("abcdefgh".into()), 1);
+        let mut last = ask(&mut queue, "a", &[], 0.0);
+        for end in ends.chars() {
+            last = ask(&mut queue, "a", &[(last.unwrap(), end == '+')], 0.0);
+        }
+        queue.review(ready("ab"), seconds(1.0));
+        let report = queue.report().unwrap();
+        assert_eq!(Vec::from_iter(report.outputs.parameters.into_values()).join(" "), outputs);
+        assert_eq!(report.error.is_some(), ends.contains('-'));
+    }
+}
+
+/// Runs 20 tasks with `--memory auto` in one worker at a time, with an election before each step if `elects`. Returns the MiB
+/// of each worker with the attempts that it has made, and the failed tasks.
+fn sized(needed_mib: fn(u32) -> u64, elects: bool) -> (Vec<(u64, u32)>, usize) {
+    let fresh = |journal: &[Record]| {
+        let mut queue = loaded(&"- ".repeat(20), 0);
+        queue.tasks.list.sizes = Some(Sizes { share: 1024 << 20, most: 4096 << 20, samples: 4, known: None });
+        journal.iter().for_each(|record| queue.add_record(record, &"a".into(), Duration::ZERO));
+        queue.open();
+        queue
+    };
+    let (uid, mut journal, mut workers) = (&Uid::from("w"), Vec::new(), Vec::new());
+    let mut queue = fresh(&journal);
+    while let Demand { workers: 1.., memory: Some(size), .. } = queue.review(ready("a"), Duration::ZERO) {
+        assert!(workers.len() < 40, "{workers:?}");
+        queue.add_worker(uid, uid, "a".into(), BTreeSet::new(), size);
+        let count = &mut workers.push_mut((size >> 20, 0)).1;
+        while let Some(lease) = ask(&mut queue, uid, &[], 0.0) {
+            *count += 1;
+            let needed = needed_mib(lease.offset) << 20;
+            let cause = if size < 4096 << 20 { Cause::Outgrown } else { Cause::Memory };
+            let failure =
+                (needed > size).then_some(Failure { cause, attempt: lease.attempt, log: Vec::new() });
+            let facts = Facts::parse(&format!("1,0,{},,a", needed.min(size)));
+            let end = failure.map_or(End::Stored, End::Failed);
+            let record =
+                journal.push_mut(Record { key: lease.offset.to_string(), took: Duration::ZERO, end, facts });
+            queue.add_record(record, &"a".into(), Duration::ZERO);
+            if needed > size {
+                break;
+            }
+            if elects {
+                queue = fresh(&journal);
+                queue.add_worker(uid, uid, "a".into(), BTreeSet::new(), size);
+            }
+            queue.review(ready("a"), Duration::ZERO);
+        }
+        queue.remove_worker(uid, Exit::Blameless, Duration::ZERO);
+    }
+    (workers, queue.tasks.failed)
+}
+
+#[test]
+fn workers_get_the_memory_that_tasks_need_and_those_that_need_more_come_last() {
+    for elects in [false, true] {
+        let one_large = sized(|n| if n == 14 { 800 } else { 200 }, elects);
+        assert_eq!(one_large, (vec![(1024, 4), (320, 11), (320, 5), (1024, 1)], 0));
+        let (workers, failed) = sized(|_| 1200, elects);
+        assert_eq!((&workers[..4], workers[4].0, failed), (&[(1024, 1); 4][..], 1536, 0));
+        assert_eq!(workers.iter().map(|(_, attempts)| attempts).sum::<u32>(), 24);
+        let too_large = sized(|n| if n == 19 { 9000 } else { 1 }, elects);
+        assert_eq!(too_large, (vec![(1024, 4), (128, 16), (1024, 1), (2048, 1), (4096, 1)], 1));
+    }
+}
+
+#[test]
+fn a_worker_that_is_killed_for_memory_costs_its_task_no_attempt_while_a_larger_one_is_possible() {
+    let mut queue = loaded("-", 0);
+    queue.tasks.list.sizes = Some(Sizes { share: 100, most: 200, samples: 4, known: None });
+    queue.open();
+    for size in [100, 200] {
+        assert_eq!((queue.review(ready("a"), Duration::ZERO).memory, queue.report()), (Some(size), None));
+        queue.add_worker(&"w".into(), "w", "a".into(), BTreeSet::new(), size);
+        ask(&mut queue, "w", &[], 0.0).unwrap();
+        queue.remove_worker(&"w".into(), Exit::Failed("OOMKilled (exit code 137)".into()), Duration::ZERO);
+    }
+    assert!(queue.report().unwrap().error.unwrap().contains("OOMKilled"));
+}
+
+#[test]
 fn a_demand_is_committed_only_where_it_changes_the_pool() {
     let demand = |workers, done| Demand { workers, done, ..Demand::default() };
     let is_due = |new, open, age| is_due(&new, &demand(50, 0), open, seconds(age));
@@ -283,9 +370,9 @@ impl World {
 
     fn elect(&mut self) {
         self.queue = loaded(&Self::tasks(), RETRIES);
-        self.pods
-            .iter()
-            .for_each(|(uid, pod)| self.queue.add_worker(uid, uid, pod.node.clone(), pod.avoided.clone()));
+        self.pods.iter().for_each(|(uid, pod)| {
+            self.queue.add_worker(uid, uid, pod.node.clone(), pod.avoided.clone(), u64::MAX)
+        });
     }
 
     fn end(&mut self, uid: &Uid, exit: Exit) {
@@ -307,7 +394,7 @@ impl World {
             let mut choice = (0..20).map(|_| Node::from(["a", "b", "c"][self.random.random_range(0..3)]));
             let node = choice.find(|node| !avoided.contains(node)).unwrap_or("a".into());
             let uid = Uid::from(self.random.random::<u64>().to_string());
-            self.queue.add_worker(&uid, &uid, node.clone(), avoided.clone());
+            self.queue.add_worker(&uid, &uid, node.clone(), avoided.clone(), u64::MAX);
             self.pods.insert(uid, Pod { node, avoided, ..Pod::default() });
         }
     }
@@ -347,16 +434,13 @@ impl World {
             }
             6..50 => match pod.ahead.pop() {
                 Some(lease) if lease.offset == POISON => self.end(uid, Exit::Failed("evicted".into())),
-                lease => pod.finished.extend(lease.map(|lease| Ended {
-                    lease,
-                    has_succeeded: !is_bad(lease.offset),
-                    lacked_memory: false,
-                })),
+                lease => pod.finished.extend(lease.map(|lease| end_of(lease, !is_bad(lease.offset)))),
             },
             50..65 => {
-                for Ended { lease, has_succeeded, .. } in &pod.finished {
-                    let failure = Failure { cause: Cause::Exit(1), attempt: lease.attempt, log: Vec::new() };
-                    let end = if *has_succeeded { End::Stored } else { End::Failed(failure) };
+                for Ended { lease, failure, .. } in &pod.finished {
+                    let failed =
+                        |cause| End::Failed(Failure { cause, attempt: lease.attempt, log: Vec::new() });
+                    let end = failure.map_or(End::Stored, failed);
                     let record =
                         Record { key: lease.offset.to_string(), took: Duration::ZERO, end, facts: None };
                     self.journal.push((pod.node.clone(), record));

@@ -128,7 +128,7 @@ fn a_counted_failure_is_reported_before_the_next_task_begins() {
     let mut run = Run::new();
     run.settings.counts_failures = true;
     run.tasks(&shell_tasks(&["echo a", "exit 1", "echo never"]), |queue, ask| {
-        if ask.ended.iter().any(|ended| !ended.has_succeeded) {
+        if ask.ended.iter().any(|ended| ended.failure.is_some()) {
             queue.open.clear();
         }
         queue.answer(ask)

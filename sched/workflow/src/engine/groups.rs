@@ -3,6 +3,7 @@
 use super::tasks::{Frame, State, task_path};
 use super::variables::Scope;
 use super::{Outcome, Pass};
+use crate::pool;
 use crate::record::{Kind, Node, Phase};
 use crate::spec::{Dag, Task, Template, depends_terms};
 use std::sync::Arc;
@@ -63,7 +64,7 @@ impl Pass<'_> {
     }
 
     fn failure(&self, task: &Task, node: &Node) -> Option<Failure> {
-        task.fails_with(node.phase)
+        (task.fails_with(node.phase) && !pool::is_excused(node))
             .then(|| (node.phase, format!("child '{}' failed", self.name_of(&node.path))))
     }
 

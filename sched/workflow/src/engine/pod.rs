@@ -67,6 +67,7 @@ impl Pass<'_> {
         let mut draft = Node { pod: Some(name.clone()), message: None, ..node.clone() };
         self.substitute_late_tags(&mut draft);
         let mut pod = self.build_pod(&draft, template, &name)?;
+        self.size_worker(node, &mut pod);
         if self.restart_limit(&draft, template)? > 0 {
             pod["spec"]["restartPolicy"] = "OnFailure".into();
         }

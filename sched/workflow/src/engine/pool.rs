@@ -2,10 +2,11 @@
 
 use super::variables::Scope;
 use super::{Outcome, Pass};
-use crate::pool::Workers;
+use crate::pool::{LOST, Workers};
 use crate::record::{Node, Phase};
 use crate::spec::{Task, Template};
 use crate::time::Millis;
+use serde_json::Value;
 use std::sync::Arc;
 
 /// Workers that may wait for a node. Each that gets one makes room for the next, so a full cluster has few idle pods.
@@ -21,11 +22,18 @@ impl Pass<'_> {
         let halt = self.halt(node);
         let mut open = Vec::new();
         for path in &workers.open {
-            let Some(worker) = self.node(path).map(|worker| self.advance(worker)) else { continue };
+            let Some(before) = self.node(path) else { continue };
+            let host = before.host.clone();
+            let mut worker = self.advance(before);
             if !worker.phase.is_finished() {
-                match worker.pod.as_ref().is_some_and(|pod| workers.demand.abandoned.contains(pod)) {
-                    true => self.dismiss(worker, "its node does not answer"),
-                    false => open.push(worker),
+                let is_abandoned =
+                    worker.pod.as_ref().is_some_and(|pod| workers.demand.abandoned.contains(pod));
+                // A step that loses its pod would get another, and keep no trace of that.
+                if is_abandoned || host.is_some() && worker.host.is_none() {
+                    Arc::make_mut(&mut worker).host = host;
+                    self.dismiss(worker, LOST);
+                } else {
+                    open.push(worker);
                 }
             } else if halt.is_none() && worker.phase.is_failure() && worker.pod.is_none() {
                 // Its pod was refused, and so would the next one be.
@@ -51,6 +59,9 @@ impl Pass<'_> {
         node.workers = Some(workers);
         let ending = node.report.as_ref().map(|report| report.error.clone()).or(halt.map(Some));
         if let Some(error) = ending.filter(|_| open.is_empty()) {
+            if let Some(report) = &node.report {
+                node.outputs = report.outputs.clone();
+            }
             self.end(node, if error.is_some() { Phase::Failed } else { Phase::Succeeded }, error);
         }
         Ok(())
@@ -64,7 +75,9 @@ impl Pass<'_> {
         open: &mut Vec<Arc<Node>>,
     ) -> Outcome {
         let is_unbound = |worker: &Arc<Node>| worker.host.is_none();
-        while open.len() > workers.demand.workers
+        let is_resized =
+            std::mem::replace(&mut workers.memory, workers.demand.memory) != workers.demand.memory;
+        while (is_resized || open.len() > workers.demand.workers)
             && let Some(index) = open.iter().rposition(is_unbound)
         {
             self.dismiss(open.remove(index), NOT_NEEDED);
@@ -90,6 +103,17 @@ impl Pass<'_> {
             open.push(worker);
         }
         Ok(())
+    }
+
+    /// Gives the pod of a worker the memory that its queue has chosen.
+    pub(super) fn size_worker(&self, worker: &Node, pod: &mut Value) {
+        let pool = worker.parent.as_ref().and_then(|parent| self.node(parent));
+        if let Some(bytes) = pool.and_then(|pool| pool.workers.as_ref()?.demand.memory) {
+            for kind in ["requests", "limits"] {
+                pod["spec"]["containers"][0]["resources"][kind]["memory"] =
+                    format!("{}Mi", bytes >> 20).into();
+            }
+        }
     }
 
     /// Its pod is deleted, since no node names it.

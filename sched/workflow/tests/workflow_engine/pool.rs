@@ -3,16 +3,23 @@
 use crate::cluster::{Cluster, PODS, key, workflow};
 use gaggle_sched::scheduler::AVOID_NODES;
 use gaggle_sched::state::Write;
-use gaggle_workflow::pool::{Demand, Pool};
+use gaggle_workflow::pool::{Demand, LOST, Pool};
 use gaggle_workflow::task::Report;
 use serde_json::{Value, json};
 
 fn started() -> Cluster {
+    started_with("")
+}
+
+/// `later` are the groups of steps after the pool.
+fn started_with(later: &str) -> Cluster {
     let spec = "templates:
-- {name: main, steps: [[{name: tasks, template: tasks}]]}
-- {name: tasks, annotations: {gaggle.dev/queue: '{}'}, steps: [[{name: worker, template: worker}]]}
-- {name: worker, metadata: {annotations: {gaggle.dev/avoid-nodes: ''}}, container: {image: i, args: [work]}}";
-    let mut cluster = Cluster::with([workflow(spec)]);
+- {name: main, steps: [[{name: tasks, template: tasks}], LATER]}
+- {name: tasks, annotations: {gaggle.dev/queue: '{}'}, steps: [[{name: worker, template: worker}]],
+   outputs: {parameters: [{name: key, value: ''}]}}
+- {name: worker, metadata: {annotations: {gaggle.dev/avoid-nodes: ''}}, container: {image: i, args: [work]}}
+- {name: reduce, inputs: {parameters: [{name: key}]}, container: {image: i, args: ['{{inputs.parameters.key}}']}}";
+    let mut cluster = Cluster::with([workflow(&spec.replace("LATER", later))]);
     settle(&mut cluster);
     cluster
 }
@@ -113,4 +120,61 @@ fn an_abandoned_worker_is_deleted_and_replaced() {
     assert!(cluster.store.get(&silent).is_none_or(|pod| pod.is_terminating()));
     let pods = Pool::of(&cluster.store, &key("w")).unwrap().pods;
     assert!(pods.len() == 2 && !pods.contains(&silent), "{pods:?}");
+}
+
+#[test]
+fn a_worker_that_loses_its_pod_is_replaced_and_keeps_its_node() {
+    let mut cluster = started();
+    tell(&mut cluster, workers(1), None);
+    set_phase(&mut cluster, 1, "Running");
+    let (lost, mut pod) = cluster.open_pods().remove(0);
+    pod["status"] =
+        json!({"phase": "Failed", "conditions": [{"type": "DisruptionTarget", "status": "True"}]});
+    cluster.put(lost, pod);
+    settle(&mut cluster);
+    assert_eq!(cluster.open_pods().len(), 1);
+    let first = cluster.node("worker(0)");
+    assert_eq!(json!([first["message"], first["hostNodeName"]]), json!([LOST, "a"]));
+}
+
+#[test]
+fn workers_without_a_node_follow_the_memory_that_the_queue_asks_for() {
+    let mut cluster = started();
+    tell(&mut cluster, Demand { memory: Some(1 << 30), ..workers(3) }, None);
+    set_phase(&mut cluster, 1, "Running");
+    tell(&mut cluster, Demand { memory: Some(320 << 20), ..workers(3) }, None);
+    let limit =
+        |(_, pod): (_, Value)| pod["spec"]["containers"][0]["resources"]["limits"]["memory"].to_string();
+    let mut limits = Vec::from_iter(cluster.open_pods().into_iter().map(limit));
+    limits.sort();
+    assert_eq!(limits.concat().replace("1024Mi", "1Gi"), r#""1Gi""320Mi""320Mi""#);
+}
+
+#[test]
+fn a_failed_pool_with_outputs_is_followed_by_the_next_step_and_both_run_again_after_a_retry() {
+    let mut cluster = started_with(
+        "[{name: reduce, template: reduce, arguments: {parameters: [{name: key, value: '{{steps.tasks.outputs.parameters.key}}'}]}}]",
+    );
+    let ends = [
+        (None, Some("many"), "Failed"),
+        (Some("part"), Some("few"), "Failed"),
+        (Some("all"), None, "Succeeded"),
+    ];
+    for (key, error, phase) in ends {
+        let mut report = Report { error: error.map(Into::into), ..Report::default() };
+        report.outputs.parameters.extend(key.map(|key| ("key".into(), key.into())));
+        tell(&mut cluster, workers(0), Some(report));
+        let arguments =
+            cluster.open_pods().pop().map(|(_, pod)| pod["spec"]["containers"][0]["args"][0].clone());
+        assert_eq!(arguments, key.map(Value::from));
+        set_phase(&mut cluster, 1, "Succeeded");
+        assert_eq!(
+            (status(&cluster)["phase"].as_str(), status(&cluster)["message"].as_str()),
+            (Some(phase), error)
+        );
+        if error.is_some() {
+            cluster.update(|it| it["status"]["action"] = json!({"retry": {"restart": ""}})).unwrap();
+            settle(&mut cluster);
+        }
+    }
 }

@@ -27,6 +27,8 @@ pub(crate) struct Environments<'a> {
     packages: &'a Packages,
     base: Image,
     user: String,
+    /// `--update-lock`, until that is done.
+    pub updates_lock: bool,
 }
 
 impl<'a> Environments<'a> {
@@ -34,13 +36,13 @@ impl<'a> Environments<'a> {
     pub(crate) async fn open(api: Api<'a>, packages: &'a Packages, base: Option<Image>) -> Result<Self> {
         let base = base.unwrap_or_else(|| Image { id: BASE_IMAGE.into(), ..Image::default() });
         let (name, login) = api.ride_out(async || api.user().await).await?;
-        Ok(Self { api, packages, base, user: format!("{name}/{}", login.unwrap_or_default()) })
+        let user = format!("{name}/{}", login.unwrap_or_default());
+        Ok(Self { api, packages, base, user, updates_lock: api.spec.software.updates_lock })
     }
 
     /// The image that a run would use, if it exists. Changes nothing.
     pub(crate) async fn peek(&self) -> Result<Option<Image>> {
-        if self.api.spec.software.updates_lock
-            || self.api.get::<PersistentVolumeClaim>(&self.api.spec.volume).await?.is_none()
+        if self.updates_lock || self.api.get::<PersistentVolumeClaim>(&self.api.spec.volume).await?.is_none()
         {
             return Ok(None);
         }
@@ -52,7 +54,7 @@ impl<'a> Environments<'a> {
     pub(super) async fn provide(&self, installer: &Installer<'_>) -> Result<Image> {
         let file = printable(&self.packages.file);
         for attempt in 0..MAX_ATTEMPTS {
-            let lock = self.lock().await?.filter(|_| !self.api.spec.software.updates_lock);
+            let lock = self.lock().await?.filter(|_| !self.updates_lock);
             if let Some(lock) = &lock
                 && let Some(image) = self.find(lock).await?
             {
@@ -166,7 +168,7 @@ impl<'a> Environments<'a> {
     /// The user's lock in the volume, unless it is to be replaced.
     async fn stored(&self) -> Result<Option<Lock>> {
         let at = self.stored_lock();
-        let stored = if self.api.spec.software.updates_lock { None } else { self.read(&at).await? };
+        let stored = if self.updates_lock { None } else { self.read(&at).await? };
         let lock = stored.map(|text| Lock::parse(&text)).transpose();
         lock.with_context(|| format!("cannot read {at}; --update-lock replaces it"))
     }
@@ -196,7 +198,7 @@ impl<'a> Environments<'a> {
         let id = self.id(lock);
         let Some(name) = self.read(&self.at(&image_path(&self.user, &id))).await? else { return Ok(None) };
         let found = image::look_up(self.api, &name).await?;
-        let is_reachable = !found.builds.is_empty() && found.entrypoint.is_some();
+        let is_reachable = found.is_reachable();
         let environment =
             Some(Environment { name, base: self.base.id.clone(), lock: lock.digest(self.packages) });
         Ok(is_reachable.then(|| Image { identity: Identity::of_digest(&id), id, environment, ..found }))

@@ -21,11 +21,14 @@ use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_base::capacity::NodeCapacity;
+use gaggle_client_base::json::text;
 use gaggle_client_base::query::Query;
 use gaggle_client_base::usage;
 use gaggle_client_base::workflow::{WORKFLOWS, is_finished};
+use gaggle_sched::environments::is_saved;
 use gaggle_worker::NODE_LABEL;
 use gaggle_workflow::names::WORKFLOW;
+use gaggle_workflow::pool::OUT_OF_REACH;
 use gaggle_workflow::submit::Change;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use std::cell::RefCell;
@@ -46,6 +49,8 @@ pub(crate) struct Workflows<'a> {
     preflight: Preflight<'a>,
     installer: Installer<'a>,
     trials: Trials<'a>,
+    /// The build of `--image`.
+    base: RefCell<Option<Image>>,
     /// The run's image, once tasks were followed.
     used: RefCell<Option<Image>>,
     /// The Workflows that had finished before the first list, and left nothing to clean up. They are never read.
@@ -59,6 +64,7 @@ impl<'a> Workflows<'a> {
             preflight: Preflight::new(api),
             installer: Installer::new(api),
             trials: Trials::new(api),
+            base: RefCell::default(),
             used: RefCell::default(),
             settled: RefCell::default(),
         }
@@ -87,16 +93,6 @@ impl<'a> Workflows<'a> {
             }
         }
     }
-
-    /// A leader of release 0.4.0 has no queues, and any node may become the leader.
-    async fn can_run_workers(&self) -> Result<bool> {
-        let nodes = self.api.nodes_with(format!("{NODE_LABEL}=true")).await?.unwrap_or_default();
-        let can_all = nodes.iter().all(|node| node.selected || !node.ready);
-        if !can_all {
-            self.api.events.send(Event::Hint(NO_WORKERS));
-        }
-        Ok(can_all)
-    }
 }
 
 #[async_trait(?Send)]
@@ -105,6 +101,7 @@ impl Runner for Workflows<'_> {
         let Spec { software, program, .. } = self.api.spec;
         let given =
             if software.has_image { Some(image::resolve(self.api, &self.preflight).await?) } else { None };
+        self.base.replace(given.clone());
         SharedVolumes(self.api).create().await?;
         let mut image = match &program.packages {
             Some(packages) => {
@@ -135,6 +132,33 @@ impl Runner for Workflows<'_> {
 
     async fn nodes(&self) -> Result<Vec<NodeCapacity>> {
         Ok(self.api.nodes(None).await?.unwrap_or_default())
+    }
+
+    /// A leader of release 0.4.0 has no queues, and any node may become the leader.
+    async fn has_queue(&self) -> Result<bool> {
+        let nodes = self.api.nodes_with(format!("{NODE_LABEL}=true")).await?.unwrap_or_default();
+        let can_all = nodes.iter().all(|node| node.selected || !node.ready);
+        if !can_all {
+            self.api.events.send(Event::Hint(NO_WORKERS));
+        }
+        Ok(can_all)
+    }
+
+    async fn lacks_image(&self, Submission { image, .. }: &Submission) -> Result<bool> {
+        Ok(is_saved(image) && !image::look_up(self.api, image).await?.is_reachable())
+    }
+
+    async fn restore(&self, image: &Image) -> Result<Image> {
+        let Some(packages) = &self.api.spec.program.packages else { return Ok(image.clone()) };
+        let base = self.base.borrow().clone();
+        let mut environments = Environments::open(self.api, packages, base).await?;
+        environments.updates_lock = false;
+        let restored = environments.provide(&self.installer).await?;
+        ensure!(
+            restored.id == image.id,
+            "the lock of the packages changed during the run; repeat the command"
+        );
+        Ok(Image { findings: image.findings.clone(), ..restored })
     }
 
     async fn list(&self) -> Result<Vec<Submission>> {
@@ -172,7 +196,7 @@ impl Runner for Workflows<'_> {
 
     async fn divide<'a>(&self, plan: &Plan, tasks: &[&'a Task]) -> Result<Division<'a>> {
         self.api.require_quorum().await?;
-        if !tasks.is_empty() && self.can_run_workers().await? {
+        if !tasks.is_empty() && self.has_queue().await? {
             return Ok(Division {
                 kind: Kind::Workflow,
                 pods: Pods::Queue,
@@ -199,9 +223,10 @@ impl Runner for Workflows<'_> {
         let Followed { plan, submission, tracker } = followed;
         let client = self.api.client;
         let name = submission.name();
-        let ended = async || match is_finished(&client.summary(name).await?) {
-            true => client.get(WORKFLOWS, name).await.map(Some),
-            false => Ok(None),
+        let ended = async || {
+            let summary = client.summary(name).await?;
+            tracker.borrow_mut().is_stuck = text(&summary["status"]["message"]).ends_with(OUT_OF_REACH);
+            if is_finished(&summary) { client.get(WORKFLOWS, name).await.map(Some) } else { Ok(None) }
         };
         let why_no_pod = async || {
             if submission.pods == Pods::Queue {

@@ -40,7 +40,9 @@ pub(crate) fn submission(workflow: &Value) -> Submission {
         },
         recipe,
         keys: keys.collect(),
-        reduce: reduce.map(str::to_owned),
+        reduce: list.as_ref().map_or(reduce.map(str::to_owned), |list| list.reduce.clone()),
+        sizes_memory: list.as_ref().is_some_and(|list| list.sizes.is_some()),
+        image: text(&template["container"]["image"]).into(),
         members: None,
         retries: list
             .map(|list| list.retries)
@@ -67,6 +69,10 @@ pub(crate) fn add_end(history: &mut History, submission: &Submission, ended: &Va
         let whole = whole.clone().filter(|_| submission.reduce.as_ref() != Some(key));
         history.states.insert(key.clone(), states.remove(key).or(whole).unwrap_or_default());
     }
+    // The reduce step has another key if it went without some tasks.
+    history.states.extend(
+        states.into_iter().filter(|(key, it)| submission.is_reduce(key) && it.phase == Phase::Succeeded),
+    );
     let is_cut_off = status["phase"] == "Error" && history.states.values().any(State::was_stopped);
     if is_cut_off || has_too_many_failures || ended["spec"]["shutdown"].is_string() {
         history.stop = Some(format!("{} ended first ({})", submission.name(), text(&status["message"])));

@@ -11,6 +11,7 @@ mod output;
 pub(crate) mod overnight;
 pub(crate) mod packages;
 mod pipeline;
+mod rescue;
 mod root;
 mod software;
 mod storage;

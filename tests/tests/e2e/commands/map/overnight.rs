@@ -103,6 +103,7 @@ const UNCOLLECTED: &str = r#"
 name=$(map -o late --detach --param n=1 -- echo {n}); gaggle workflow wait $name; gaggle delete workflow $name
 ok map -o late --param n=1 -- echo {n}; says "$name was deleted before" '1 done, 0 up to date' 'Each task gets a container'
 exits 2 map -o late --detach --max-fails 1 --param n=2 -- echo {n}; says 'leave out --detach'
+exits 2 map -o late --detach --memory auto --param n=2 -- echo {n}; says 'leave out --detach'
 "#;
 
 /// No command watches while d2 fails every task, and d1 holds its first until three have failed.
@@ -117,6 +118,19 @@ ok gaggle workflow wait $name; ok gaggle workflow cp $name got; is 9015 got/redu
 name=$(map -o out --detach --max-fails 2 --parallel 1 --param n=1..500 -- sh -c 'echo {n}; [ {n} -lt 100 ]')
 exits 1 gaggle workflow wait $name; says '--max-fails is reached'
 gaggle workflow get $name > tree; [ $(grep -c '✖ n=' tree) = 2 ]; [ $(grep -c 'not run' tree) = 399 ]
+"#;
+
+/// No command watches while one task outgrows its memory and another fails. That one succeeds after a retry.
+const DETACHED_NIGHT: &str = r#"
+line='[ {mib} != 3 -o -e /gaggle/stored/mended ] && dd if=/dev/zero bs={mib}M count=1 | { head -c 1 > /dev/null; sleep 1.2; } && echo {mib}'
+run() { map -o out -m auto --allow-fails 1 --reduce 'cat {inputs} | xargs; head -c 9 /dev/urandom | md5sum' "$@" -- sh -c "$line"; }
+ok run --param mib=20; name=$(run --detach --param mib=20,150,3)
+exits 1 gaggle workflow wait $name; says '1 of 3 tasks failed'; gaggle workflow logs $name | grep 'mib=150: .*runs again with more'
+exits 1 gaggle workflow cp $name got; says '1 of 4 results are missing'; [ "$(head -n 1 got/reduced)" = '20 150' ]; grep -x mib=3 got/reduced.missing
+exits 3 run --param mib=20,150,3; says '2 up to date, 1 failed' 'lacks 1 task'; diff -r got out
+touch mended; gaggle volume put mended gaggle-map:inputs/; gaggle workflow retry $name; ok gaggle workflow wait $name
+ok gaggle workflow cp $name all; [ "$(head -n 1 all/reduced)" = '20 150 3' ]
+ok run --param mib=20,150,3; says '3 up to date'; cmp all/reduced out/reduced; [ ! -e out/reduced.missing ]
 "#;
 
 /// The task is frozen for longer than its time limit. Then a Workflow is gone before its result is collected, but the journal is not.
@@ -161,6 +175,7 @@ pub(crate) fn runs_get_through_and_account_for_their_tasks(bench: &Bench) -> Res
             ("shell", SHELL),
             ("faulty", &faulty()),
             ("unattended", UNATTENDED),
+            ("night", DETACHED_NIGHT),
             ("memory", MEMORY),
         ],
     )

@@ -112,9 +112,12 @@ exits 1 gaggle workflow cp $name got; says '3 of 5 results are missing' 'workflo
 open shown; exits 1 gaggle workflow wait $name; says '1 of 5 tasks failed'
 echo mine > got/z; exits 1 gaggle workflow cp $name got; says 'got/z exists'; is mine got/z; rm got/z
 exits 1 gaggle workflow cp $name got; says '1 of 5 results are missing'; rm in/bad; diff -r in got
+gaggle delete pods -l workflows.argoproj.io/workflow=$name
+[ "$(gaggle workflow logs $name | sort | xargs)" = 'bad: reading bad slow: reading slow z: reading z' ]
 
 gaggle kubeconfig --user val --role view -n default > val
 ok gaggle --kubeconfig val workflow logs $name z; says 'z: reading z'
+ok gaggle --kubeconfig val workflow logs $name; says 'slow: reading slow'
 path=/apis/argoproj.io/v1alpha1/namespaces/default/workflows/$name
 key=$(kubectl get --raw "$path/tasks?name=z" | grep -oP '"key":"\K\w+'); [ $(kubectl get --raw $path/artifacts/tasks/$key) = z ]
 exits 1 kubectl --kubeconfig val get --raw $path/artifacts/tasks/$key; says Forbidden

@@ -57,6 +57,12 @@ soon test -s $index/requests; gaggle delete pods -l gaggle.dev/map-install; rm $
 says 'installing their locked versions' 'beginning again' '0 done, 3 up to date'; grep greeting==1.0 ann.lock
 ok skim --force --first 1; is '1.0 1' ann/1
 
+# The image is lost while a run waits for a node. Its task then goes to the node that has built the image again.
+kubectl cordon d1 d2; : > ~/said; skim --force --first 1 --report report > ~/said 2>&1 & again=$!
+soon says 'workflow map-'; gaggle delete pods --field-selector status.phase=Succeeded; soon gaggle image rm $(environments)
+soon says 'stopping map-'; kubectl uncordon d1 d2; wait $again; says 'installing their locked versions' '1 done'
+[ "$(gaggle image ls | grep -F "$(environments)" | grep -o '\bd[12]\b')" = "$(grep -oPm1 '"node": *"\K\w+' report)" ]
+
 # Another user's newer versions change nothing for the first, until she asks.
 who=ben; ok skim --first 1; is '2.0 1' ben/1
 who=ann; rm ann.lock; mkdir lab/__pycache__; touch lab/__pycache__/a.pyc; ok skim; says '3 up to date'; never_says installing
