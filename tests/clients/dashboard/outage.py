@@ -10,6 +10,8 @@ CARD = "[aria-label='Node d3']"
 
 def a_member_sees_a_lost_node_and_lost_quorum(browser):
     gaggle("kubeconfig --user ann --role edit -n default > ann.kubeconfig")
+    # What remains is the role of a login.
+    gaggle("delete clusterrolebinding gaggle-user:ann:gaggle:aggregate-to-view")
     cpus = int(gaggle("get node d3 -o 'jsonpath={.status.allocatable.cpu}'"))
     line = "echo on $GAGGLE_NODE >&2; [ $GAGGLE_NODE != d3 ] && until [ -e /gaggle/stored/go ]; do sleep 1; done || sleep 999"
     name = gaggle(f"{MAP} --cpu {cpus * 600}m --param n=1..3 -- sh -c '{line}; echo {{n}}'").split()[-1]

@@ -275,7 +275,8 @@ def a_forwarded_port_asks_for_a_token(browser):
         browser.see("The token is wrong")
         browser.look("sign-in")
         browser.find("input").send_keys(Keys.CONTROL, "a", Keys.NULL, token, Keys.ENTER)
-        browser.see("ben", "Your role does not show quorum", "Insufficient cpu")
+        browser.see("ben", "1 of 1", "Insufficient cpu")
+        assert browser.status_of("/gaggle/v1/status") == 403
         browser.look("one-namespace")
         browser.click("Workflows")
         browser.see("tour-")

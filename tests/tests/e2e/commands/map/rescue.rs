@@ -14,6 +14,7 @@ later='echo waiting >&2; until [ -e /gaggle/stored/go ]; do sleep 0.2; done; wc 
 
 /// While d3 is off, so it gets no copy.
 const ON_D1: &str = r#"
+soon lists 'node d3' NotReady
 name=$($common -o begun --detach --reduce 'cat {inputs} | wc -l' in/* -- sh -c "$begun")
 has_three() { gaggle workflow get $name | grep 'Progress: *3/4'; }; soon has_three
 "#;
@@ -37,7 +38,6 @@ fn full_after_a_recovery_runs_send_and_make_again_what_absent_nodes_have() {
     on_cluster(3, |bench| {
         let script = |node, text| run(bench.desktop(node), &[("rescue", &format!("{RUNS}{text}"))]);
         bench.desktop(3).power_cut()?;
-        bench.assembled(&[1, 2])?;
         script(1, ON_D1)?;
         bench.desktop(3).boot()?;
         bench.assembled(&[1, 2, 3])?;

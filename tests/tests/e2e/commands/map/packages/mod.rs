@@ -59,7 +59,7 @@ ok skim --force --first 1; is '1.0 1' ann/1
 
 # The image is lost while a run waits for a node. Its task then goes to the node that has built the image again.
 kubectl cordon d1 d2; : > ~/said; skim --force --first 1 --report report > ~/said 2>&1 & again=$!
-soon says 'workflow map-'; gaggle delete pods --field-selector status.phase=Succeeded; soon gaggle image rm $(environments)
+soon says 'workflow map-'; kubectl delete pods --field-selector status.phase=Succeeded; soon gaggle image rm $(environments)
 soon says 'stopping map-'; kubectl uncordon d1 d2; wait $again; says 'installing their locked versions' '1 done'
 [ "$(gaggle image ls | grep -F "$(environments)" | grep -o '\bd[12]\b')" = "$(grep -oPm1 '"node": *"\K\w+' report)" ]
 
