@@ -101,7 +101,7 @@ def stops_and_retries(browser):
     browser.see("Failed", within="h1")
     browser.look("failed")
     browser.click("Retry")
-    browser.see("Running", within="h1")
+    browser.see("Suspended", within="h1")
     browser.click("write")
     browser.click("tour-", ".facts a")
     browser.see(MARKUP, "Recent events", "busybox")

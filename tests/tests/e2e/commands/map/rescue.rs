@@ -6,7 +6,7 @@ use gaggle_lab::bench::on_cluster;
 /// Two runs, over the same inputs. `later` waits before it reads its input, and `begun` finishes its last task only on d3.
 const RUNS: &str = r#"
 [ -d in ] || { mkdir in; for n in 1 2 3 4; do seq $n 90000 > in/$n; done; }
-behind() { setsid -f sh -c 'name=$1; shift; "$@" > $name.log 2>&1; echo $? > $name.code' sh "$@"; }
+behind() { setsid -f sh -c 'name=$1; shift; "$@" > $name.log 2>&1; echo $? > $name.code' sh "$@" > /dev/null 2>&1; }
 common='gaggle map --image busybox --cpu 100m --parallel 1'
 begun='case {input} in */4) [ $GAGGLE_NODE = d3 ] || sleep 1000;; esac; case {input} in */1) cat;; *) tail -n 1;; esac < {input}'
 later='echo waiting >&2; until [ -e /gaggle/stored/go ]; do sleep 0.2; done; wc -l < {input}'
