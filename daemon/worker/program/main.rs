@@ -28,6 +28,8 @@ mod paths;
 mod protocol;
 #[path = "../src/settings.rs"]
 mod settings;
+#[path = "../src/overlay/version.rs"]
+mod version;
 #[path = "../src/wire.rs"]
 mod wire;
 

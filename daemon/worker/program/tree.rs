@@ -1,6 +1,8 @@
 //! Trees of files: copying them, removing them, and bringing them back to an earlier state. No link is followed.
 
 use crate::sys;
+use crate::version::Version;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirBuilder, File, Metadata};
@@ -8,6 +10,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 const COPY_BYTES: u64 = 512 << 10;
 
@@ -19,6 +22,8 @@ pub struct Snapshot {
     stamp: Stamp,
     /// `None` unless it is a directory that can be listed. A mount point has no snapshot.
     entries: Option<BTreeMap<OsString, Option<Snapshot>>>,
+    /// While the directory has this version, it has those names.
+    listed: Cell<Option<Version>>,
 }
 
 #[derive(PartialEq)]
@@ -53,7 +58,7 @@ impl Snapshot {
             Some(names) => Some(names?.into_iter().map(inner).collect::<io::Result<_>>()?),
             None => None,
         };
-        Ok(Self { stamp: Stamp::of(&metadata), entries })
+        Ok(Self { stamp: Stamp::of(&metadata), entries, listed: Cell::default() })
     }
 
     /// Removes what was added since. Fails if anything else differs.
@@ -66,6 +71,13 @@ impl Snapshot {
             return Err(io::Error::other(format!("{} has changed", path.display())));
         }
         let Some(known) = &self.entries else { return Ok(()) };
+        let version = Version::of(metadata);
+        if self.listed.get() == Some(version) {
+            return known
+                .iter()
+                .try_for_each(|(name, it)| it.as_ref().map_or(Ok(()), |it| it.restore(&path.join(name))));
+        }
+        let is_settled = version.is_settled(SystemTime::now());
         let mut missing = known.len();
         for entry in fs::read_dir(path)?.collect::<io::Result<Vec<_>>>()? {
             let Some(snapshot) = known.get(&entry.file_name()) else {
@@ -78,6 +90,7 @@ impl Snapshot {
             }
         }
         if missing == 0 {
+            self.listed.set(is_settled.then_some(version));
             Ok(())
         } else {
             Err(io::Error::other(format!("{} has lost a file", path.display())))

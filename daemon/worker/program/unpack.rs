@@ -28,18 +28,12 @@ pub fn run() -> io::Result<()> {
     journals.sort();
     for name in journals {
         let mut file = BufReader::new(File::open(submission.join(name))?);
-        let mut line = Vec::new();
-        while file.read_until(b'\n', &mut line)? > 0 {
-            // The facts have the checksum of the line that follows.
-            if line
-                .trim_ascii_end()
-                .rsplit(|byte| *byte == b'\n')
-                .next()
-                .is_some_and(|last| last.starts_with(b"+"))
-            {
-                continue;
-            }
-            for record in journal::entries(&line).filter_map(|(_, record)| record) {
+        let mut unread = Vec::new();
+        while file.read_until(b'\n', &mut unread)? > 0 {
+            let mut read = 0;
+            for (lines, record) in journal::entries(&unread) {
+                read += lines.len();
+                let Some(record) = record else { continue };
                 let Some(output) = outputs.get(&record.key) else { continue };
                 let directory = Path::new(PACKED).join(&record.key);
                 match record.end {
@@ -53,7 +47,7 @@ pub fn run() -> io::Result<()> {
                 }
                 outputs.remove(&record.key);
             }
-            line.clear();
+            unread.drain(..read);
         }
     }
     let missing = outputs.len() + unlisted;

@@ -5,6 +5,7 @@
 
 #[expect(dead_code, reason = "the program reads other fields")]
 mod mounts;
+mod version;
 
 use crate::protocol::Change;
 use std::collections::HashMap;
@@ -16,15 +17,14 @@ use std::os::fd::AsRawFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
+use version::Version;
 
 const MAX_ENTRIES: usize = 5000;
 const MAX_DEPTH: usize = 64;
 const MAX_CACHED: usize = 2 * MAX_ENTRIES;
 /// The entries of a walk that is remembered. Each keeps its directory open.
 const MAX_REMEMBERED: usize = 64;
-/// File times are coarse, so a change this soon after another could leave the same time.
-const TICK: Duration = Duration::from_millis(20);
 /// `O_DIRECTORY | O_NOFOLLOW`.
 const ONLY_DIRECTORY: i32 =
     if cfg!(any(target_arch = "aarch64", target_arch = "arm", target_arch = "powerpc64")) {
@@ -45,21 +45,6 @@ pub struct Overlay {
     last: Option<Walk>,
 }
 
-/// An inode, and when it last changed in any way. For a directory, that includes its names.
-#[derive(Clone, Copy, Default, PartialEq)]
-struct Stamp(u64, Duration);
-
-impl Stamp {
-    fn of(file: &Metadata) -> Self {
-        Self(file.ino(), Duration::new(file.ctime().unsigned_abs(), file.ctime_nsec() as u32))
-    }
-
-    /// A file system with whole seconds never passes.
-    fn is_older(self, than: Duration) -> bool {
-        self.1.subsec_nanos() != 0 && self.1 + TICK < than
-    }
-}
-
 /// What the image has at a path.
 #[derive(Clone)]
 struct Original {
@@ -75,8 +60,8 @@ struct Walk {
     entries: usize,
     is_cut_short: bool,
     /// Each from before it was read.
-    root: Stamp,
-    seen: Vec<(DirEntry, Stamp)>,
+    root: Version,
+    seen: Vec<(DirEntry, Version)>,
 }
 
 impl Overlay {
@@ -111,10 +96,12 @@ impl Overlay {
     /// The last [`Self::changes`], if a few system calls show that they still hold.
     pub fn same_changes(&self) -> Option<Vec<Change>> {
         let Walk { changes, root, seen, .. } = self.last.as_ref()?;
-        let has =
-            |file: io::Result<Metadata>, stamp: &Stamp| file.is_ok_and(|file| Stamp::of(&file) == *stamp);
-        (has(self.upper.metadata(), root) && seen.iter().all(|(entry, stamp)| has(entry.metadata(), stamp)))
-            .then(|| changes.clone())
+        let has = |file: io::Result<Metadata>, version: &Version| {
+            file.is_ok_and(|file| Version::of(&file) == *version)
+        };
+        (has(self.upper.metadata(), root)
+            && seen.iter().all(|(entry, version)| has(entry.metadata(), version)))
+        .then(|| changes.clone())
     }
 
     /// `None` if there are too many.
@@ -123,13 +110,13 @@ impl Overlay {
             self.cache.clear();
         }
         self.last = None;
-        let began = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let mut walk = Walk { root: Stamp::of(&self.upper.metadata()?), ..Walk::default() };
+        let began = SystemTime::now();
+        let mut walk = Walk { root: Version::of(&self.upper.metadata()?), ..Walk::default() };
         let root = self.original(Path::new(""), &Vec::from_iter(0..self.lower.len()))?;
         self.visit(&self.upper.try_clone()?, Path::new(""), root, &mut walk)?;
         let changes = (!walk.is_cut_short).then(|| walk.changes.clone());
         let is_settled =
-            walk.root.is_older(began) && walk.seen.iter().all(|(_, stamp)| stamp.is_older(began));
+            walk.root.is_settled(began) && walk.seen.iter().all(|(_, version)| version.is_settled(began));
         self.last = Some(walk).filter(|walk| is_settled && walk.entries == walk.seen.len());
         Ok(changes)
     }
@@ -161,7 +148,7 @@ impl Overlay {
             let original = self.original(&path, &layers)?;
             let (file, place) = (entry.metadata()?, entry.path());
             if walk.seen.len() < MAX_REMEMBERED {
-                walk.seen.push((entry, Stamp::of(&file)));
+                walk.seen.push((entry, Version::of(&file)));
             }
             if file.is_dir() {
                 let inner = File::options().read(true).custom_flags(ONLY_DIRECTORY).open(place)?;

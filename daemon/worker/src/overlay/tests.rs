@@ -83,7 +83,7 @@ fn the_last_walk_holds_until_anything_changes() {
     for edit in edits {
         let dir = tempfile::tempdir().unwrap();
         let mut overlay = overlay(dir.path(), &["top/etc/deep/a", "a b/upper/etc/deep/a"]);
-        std::thread::sleep(2 * TICK);
+        std::thread::sleep(2 * version::TICK);
         let changes = overlay.changes().unwrap();
         assert!(changes.is_some() && overlay.same_changes() == changes);
         edit(&dir.path().join("a b/upper")).unwrap();

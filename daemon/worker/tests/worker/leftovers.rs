@@ -81,6 +81,16 @@ fn any_other_change_costs_the_container() {
 }
 
 #[test]
+fn directories_that_earlier_tasks_left_alone_are_still_checked() {
+    let quiet = "sleep 0.05; echo done";
+    for (line, containers) in [("touch /dev/shm/a /volume/b /gaggle/work/c", 1), ("chmod 700 /dev/shm", 2)] {
+        let run = prepared(Run::new());
+        let exits = run.lines(&[SURVEY, quiet, quiet, &format!("{line}; echo done"), SURVEY]);
+        assert_eq!((exits.len(), &run.outcomes()[4]), (containers, &run.outcomes()[0]), "{line}");
+    }
+}
+
+#[test]
 fn the_working_directory_is_made_anew() {
     let with_includes = || {
         let mut run = Run::new();
