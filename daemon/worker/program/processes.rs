@@ -73,6 +73,7 @@ impl Watch<'_, '_> {
             }
             if age >= next_sample {
                 self.observed.peak_bytes = self.observed.peak_bytes.max(memory.used_bytes());
+                self.log.end_second();
                 next_sample = age + SAMPLE_INTERVAL;
             }
             self.wait(next_sample.min(timeout).min(grace_end) - age);

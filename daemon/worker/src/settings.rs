@@ -4,6 +4,8 @@ use crate::wire::record;
 
 /// Of a longer log, the end is kept.
 pub const MAX_LOG_BYTES: usize = 1 << 20;
+/// After a task's title, begins the line in a worker's log that says why the task has failed.
+pub const FAILED: &str = "FAILED: ";
 /// Inputs and results up to this size are packed into task lists and journals.
 pub const SMALL_BYTES: u64 = 4096;
 

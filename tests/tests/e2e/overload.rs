@@ -120,7 +120,8 @@ fn slow_nodes_keep_their_epoch_and_tasks_and_a_stuck_leader_is_replaced() {
             ensure!(after.epoch == before.epoch, "{before:?} became {after:?}");
             Ok(after)
         })?;
-        let logs = node.gaggle("workflow logs @latest")?.ok()?;
+        // Without the option, it would leave out attempts that were cut off.
+        let logs = node.gaggle("workflow logs --follow @latest")?.ok()?;
         ensure!(logs.matches("begun").count() == TASKS, "a task ran twice: {logs}");
 
         let (leader, others) = bench.leader_and_others(&before)?;

@@ -12,6 +12,7 @@ use gaggle_client_base::failure::{Tally, is_closed_pipe};
 use gaggle_client_base::follow;
 use gaggle_client_base::outage::ride_out;
 use gaggle_client_base::workflow::{Client, POLL, WORKFLOWS, task_list};
+use gaggle_worker::settings::FAILED;
 use gaggle_workflow::names::{DISPLAY_NAME, WORKFLOW};
 use gaggle_workflow::overview::{Row, State};
 use gaggle_workflow::task::MAIN;
@@ -26,6 +27,9 @@ use tokio_util::io::StreamReader;
 const PODS_FOLLOWED: usize = 64;
 /// A longer line is printed in pieces.
 const LINE_BYTES: u64 = 1 << 20;
+
+/// Of tasks, as [`task_of`] gives them.
+type Names = HashSet<Vec<u8>>;
 
 #[derive(clap::Args, Debug, Default)]
 pub(super) struct LogsArgs {
@@ -77,13 +81,20 @@ pub(super) async fn run(client: &Client, mut args: LogsArgs) -> Result<()> {
     {
         return print_task(client, &task, &args).await;
     }
-    let is_run = task_list(&workflow).is_some();
-    let shown = &RefCell::new(HashSet::new());
+    let wants_stored = task_list(&workflow).is_some() && args.wants_all();
+    let mut tally = Tally::default();
+    // A worker's log may lack lines, so it serves only for tasks that have not ended.
+    let stored = match wants_stored && !args.follow {
+        true => note(&mut tally, print_ended(client, &args.workflow).await)?,
+        false => Names::new(),
+    };
+    let shown = &RefCell::new(Names::new());
     let (found, pods) = mpsc::unbounded();
     let parallel = if args.follow { PODS_FOLLOWED } else { 1 };
     let printed = pods
         .map(async |pod: Started| {
             let print = |line: &[u8]| match pod.is_worker {
+                true if stored.contains(task_of(line)) && !is_verdict(line) => Ok(()),
                 true => {
                     shown.borrow_mut().insert(task_of(line).to_vec());
                     print_line("", line)
@@ -97,34 +108,53 @@ pub(super) async fn run(client: &Client, mut args: LogsArgs) -> Result<()> {
             }
         })
         .buffer_unordered(parallel);
-    let printing = printed.map(Ok).try_fold(Tally::default(), async |mut tally, result| match result {
-        Err(error) if is_closed_pipe(&error) => Err(error),
-        result => {
-            tally.note(result);
-            Ok(tally)
-        }
-    });
+    let printing =
+        printed.map(Ok).try_fold(tally, async |mut tally, result| note(&mut tally, result).map(|()| tally));
     let (has_pods, mut tally) = tokio::try_join!(find_pods(client, &args, workflow, found), printing)?;
-    if is_run && args.wants_all() {
-        match print_stored(client, &args.workflow, &shown.take()).await {
-            Err(error) if is_closed_pipe(&error) => return Err(error),
-            printed => _ = tally.note(printed),
-        }
-    } else if !has_pods {
+    if wants_stored && args.follow {
+        note(&mut tally, print_stored(client, &args.workflow, &shown.take()).await)?;
+    } else if !has_pods && !wants_stored {
         eprintln!("No pod of {} has started a container named {}", args.workflow, args.container());
     }
     tally.finish()
 }
 
-/// The logs of the tasks whose workers are gone. `shown` has the names of the others.
-async fn print_stored(client: &Client, workflow: &str, shown: &HashSet<Vec<u8>>) -> Result<()> {
+/// The command goes on after an error, unless its output is closed.
+fn note<T: Default>(tally: &mut Tally, result: Result<T>) -> Result<T> {
+    match result {
+        Err(error) if is_closed_pipe(&error) => Err(error),
+        result => Ok(tally.note(result).unwrap_or_default()),
+    }
+}
+
+/// As [`print_stored`], without the tasks that run again.
+async fn print_ended(client: &Client, workflow: &str) -> Result<Names> {
+    let tasks = client.tasks(workflow, None).await.map(|tasks| tasks.items).unwrap_or_default();
+    let running = tasks.into_iter().filter(|task| task.state == State::Running);
+    print_stored(client, workflow, &running.map(|task| task.name.into()).collect()).await
+}
+
+/// Prints the logs that the volume has of all tasks except these. Returns whose they were.
+async fn print_stored(client: &Client, workflow: &str, except: &Names) -> Result<Names> {
     let path = format!("{}/tasks/log", client.path(WORKFLOWS, workflow)?);
-    let print = |line: &[u8]| if shown.contains(task_of(line)) { Ok(()) } else { print_line("", line) };
+    let printed = RefCell::new(Names::new());
+    let print = |line: &[u8]| {
+        if except.contains(task_of(line)) {
+            return Ok(());
+        }
+        printed.borrow_mut().insert(task_of(line).into());
+        print_line("", line)
+    };
     match read_lines(client, &path, print).await {
         // The run's files may have been pruned.
-        Err(error) if is_not_found(&error) => Ok(()),
-        read => read,
+        Err(error) if !is_not_found(&error) => Err(error),
+        _ => Ok(printed.take()),
     }
+}
+
+/// Only a worker's log has the line that says why a task has failed.
+fn is_verdict(line: &[u8]) -> bool {
+    line[task_of(line).len()..].strip_prefix(b": ").is_some_and(|text| text.starts_with(FAILED.as_bytes()))
 }
 
 /// What stands before the first colon in a line of a worker.

@@ -104,6 +104,28 @@ fn logs_are_shown_at_once_and_their_end_is_kept() {
 }
 
 #[test]
+fn of_a_flood_of_lines_the_first_and_last_are_shown_and_the_others_counted() {
+    let run = Run::new();
+    let exits = run.lines(&["seq 2000 >&2", "seq 100000 >&2; printf open >&2; exit 1"]);
+    let lines = |task| Vec::from_iter(exits[0].stdout.lines().filter_map(|line| line.strip_prefix(task)));
+    assert!(lines("0: ").into_iter().eq((1..=2000).map(|number| number.to_string())));
+    let flood = lines("1: ");
+    let [numbers @ .., "100000", "open", "FAILED: Error (exit code 1)"] = &flood[..] else {
+        panic!("{flood:?}")
+    };
+    let mut next = 1;
+    for line in numbers {
+        match line.strip_prefix('[') {
+            Some(remark) => next += remark.split(' ').next().unwrap().parse::<u32>().unwrap(),
+            None => {
+                assert_eq!(line.parse(), Ok(std::mem::replace(&mut next, line.parse::<u32>().unwrap() + 1)))
+            }
+        }
+    }
+    assert!(next == 100_000 && numbers.len() < 20_000, "{next} after {} lines", numbers.len());
+}
+
+#[test]
 fn a_stored_result_replaces_the_old_one() {
     let run = Run::new();
     let at = |path: &str| run.node.at("volume/tasks/0").join(path);

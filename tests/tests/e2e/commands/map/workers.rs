@@ -7,7 +7,7 @@ use gaggle_lab::bench::{Bench, Desktop, on_cluster};
 const FUNCTIONS: &str = r#"
 workflow() { grep -m1 -oP '^workflow \K[^:]+' ~/said; }
 workers() { gaggle get pods -l workflows.argoproj.io/workflow=$(workflow) -o name | wc -l; }
-logs() { gaggle workflow logs $(workflow); }
+logs() { gaggle workflow logs $(workflow) "$@"; }
 progress() { gaggle get workflow $(workflow) -o 'jsonpath={.status.progress}'; }
 gated() { echo "until [ -e /gaggle/stored/$1 ]; do sleep 0.2; done"; }
 open() { touch $1; gaggle volume put $1 gaggle-map:inputs/; }
@@ -59,6 +59,7 @@ ok random --param n=1,2; cp -r random first
 ok random --param n=1 --force; says '1 done'; no cmp random/n-1 first/n-1; cp random/n-1 first/n-1; rm -r random
 ok random --param n=1,2; says '2 up to date'; diff -r random first
 exits 1 map -o out --max-fails 1 --param n=1..3 -- sh -c '[ {n} != 1 ] && sleep 100'; says '1 failed, 2 not run'; never_says uploaded
+ok map -o flood --param n=1 -- sh -c 'seq 9000 >&2; echo {n}'; logs > log; seq -f 'n=1: %g' 9000 | cmp - log
 exits 2 map -o out --batch 0 --param n=1 -- echo {n}; says 'write auto'
 "#;
 
@@ -271,7 +272,7 @@ const AFTER_ELECTION: &str = r#"
 has_others() { [ $(ls out | wc -l) = 399 ]; }; soon has_others || soon has_others; open elected
 soon test -s code; cp log ~/said; cat log; is 0 code; says '400 done, 0 up to date, 0 failed'
 for n in $(seq 400); do echo out/n-$n; done | xargs cat | cmp - <(seq 400)
-logs | grep -oP '^n=\K\d+(?=: begun)' | sed 's/^/n-/' | sort > begun; uniq -d begun > repeated
+logs --follow | grep -oP '^n=\K\d+(?=: begun)' | sed 's/^/n-/' | sort > begun; uniq -d begun > repeated
 grep -x n-1 begun; no grep -x n-1 repeated; no grep -xFf committed repeated
 "#;
 
