@@ -15,8 +15,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 /// Once the running task is this old, other workers get the waiting ones.
 const GIVE_BACK_AGE: Duration = Duration::from_millis(200);
-/// The leader starts more workers by the age of running tasks, so it hears more often of those younger than this.
-const YOUNG: Duration = Duration::from_secs(2);
+/// The leader starts more workers by the age of running tasks, so it hears early of one that has begun.
+const YOUNG: Duration = Duration::from_millis(500);
 const YOUNG_INTERVAL: Duration = Duration::from_millis(250);
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Between requests for tasks that bring none.

@@ -61,6 +61,8 @@ pub struct TaskList {
     pub total: u64,
     /// Those that had a result already.
     pub up_to_date: u64,
+    /// The size of the local inputs of those that must run.
+    pub input_bytes: u64,
     /// How often a failed task runs again.
     pub retries: u32,
     /// So many failed tasks end the pool.

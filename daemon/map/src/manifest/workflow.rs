@@ -278,6 +278,12 @@ fn task_list(spec: &Spec, plan: &Plan, work: &Work<'_>) -> TaskList {
         parts: work.groups.len() as u32,
         total: plan.tasks.len() as u64,
         up_to_date: work.placement.done as u64,
+        input_bytes: work
+            .groups
+            .iter()
+            .flatten()
+            .map(|task| plan.local_bytes(task))
+            .fold(0, u64::saturating_add),
         retries: spec.policy.retries.into(),
         max_fails: work.placement.max_fails.map(|limit| limit as u64),
         limits_memory: spec.resources.memory.is_some(),

@@ -84,6 +84,12 @@ impl Plan {
         self.uploads(task).map(of).sum()
     }
 
+    /// Of a task's inputs that are uploaded or read in place.
+    pub(crate) fn local_bytes(&self, task: &Task) -> u64 {
+        let in_place = self.in_place(Some(task)).into_iter().map(|file| file.attributes.size);
+        in_place.fold(self.uploaded_bytes(task), u64::saturating_add)
+    }
+
     pub(crate) fn uploaded_references(&self) -> impl Iterator<Item = Placed<'_>> {
         self.reference_places().filter(|_| !self.reads_in_place())
     }

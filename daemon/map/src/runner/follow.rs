@@ -2,7 +2,8 @@
 
 use super::tracker::Followed;
 use super::waiting::Waiting;
-use crate::cluster::{Api, is_transient};
+use crate::cluster::{Api, is_transient, status};
+use crate::plan::Pods;
 use anyhow::{Context, Result};
 use gaggle_client_base::connection::JSON;
 use gaggle_client_base::follow;
@@ -15,9 +16,11 @@ use std::collections::HashSet;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
-use tokio::time::sleep;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
 
 const EXPLAIN_EVERY: Duration = Duration::from_secs(1);
+const SHORTEST_PAUSE: Duration = Duration::from_millis(40);
 
 pub(crate) struct Follower<'a> {
     pub api: Api<'a>,
@@ -33,12 +36,21 @@ impl Follower<'_> {
         ended: impl AsyncFn() -> Result<Option<T>>,
         why_no_pod: impl AsyncFn() -> Result<Option<String>>,
     ) -> Result<T> {
+        let pod_ended = &Notify::new();
         let polling = async {
             let mut waiting = Waiting::new(self.api, self.followed);
             let mut answered = Instant::now();
             let mut explained = Instant::now();
+            let mut pause = POLL;
             loop {
-                sleep(POLL).await;
+                if self.followed.submission.pods == Pods::Queue {
+                    // It most likely ends just after a worker has.
+                    sleep(SHORTEST_PAUSE).await;
+                    let longer = EXPLAIN_EVERY.min(2 * pause + SHORTEST_PAUSE);
+                    pause = timeout(pause, pod_ended.notified()).await.map_or(longer, |()| Duration::ZERO);
+                } else {
+                    sleep(POLL).await;
+                }
                 match ended().await {
                     Ok(Some(object)) => return Ok(object),
                     Ok(None) => answered = Instant::now(),
@@ -56,21 +68,21 @@ impl Follower<'_> {
         };
         let ended = tokio::select! {
             biased;
-            never = self.watch_pods() => match never {},
+            never = self.watch_pods(pod_ended) => match never {},
             ended = polling => ended,
         };
         let name = self.followed.submission.name();
         ended.with_context(|| format!("lost track of {name}; repeat the command to continue"))
     }
 
-    async fn watch_pods(&self) -> Infallible {
+    async fn watch_pods(&self, pod_ended: &Notify) -> Infallible {
         loop {
-            _ = self.list_and_watch().await;
+            _ = self.list_and_watch(pod_ended).await;
             sleep(EXPLAIN_EVERY).await;
         }
     }
 
-    async fn list_and_watch(&self) -> Result<Infallible> {
+    async fn list_and_watch(&self, pod_ended: &Notify) -> Result<Infallible> {
         let connection = &self.api.client.connection;
         let tracker = self.followed.tracker;
         let path = self.api.collection::<Pod>();
@@ -86,7 +98,11 @@ impl Follower<'_> {
         .await?;
         tracker.borrow_mut().forget_missing(&listed);
         follow::watch(connection, &path, &query, JSON, version, |seen| {
-            tracker.borrow_mut().observe(&Pod::deserialize(seen.value())?, Instant::now());
+            let pod = Pod::deserialize(seen.value())?;
+            tracker.borrow_mut().observe(&pod, Instant::now());
+            if status::has_ended(&pod) {
+                pod_ended.notify_one();
+            }
             Ok(ControlFlow::Continue(()))
         })
         .await

@@ -211,7 +211,7 @@ impl<'a> Trials<'a> {
             if has_ended || end.is_some() {
                 return Ok(end);
             }
-            sleep(POLL).await;
+            sleep(POLL / 5).await;
         }
     }
 

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 /// While nothing is known of the tasks. One may be slow to get its image.
 const FIRST_WORKERS: usize = 2;
+/// Until a task has finished, so much input is taken to be worth a worker.
+const BYTES_PER_WORKER: u64 = 128 << 20;
 /// If no worker has begun by then, the nodes are fetching the image, and should all do so at once.
 const START_WITHIN: Duration = Duration::from_secs(5);
 const MAX_IDLE: Duration = Duration::from_secs(3);
@@ -97,12 +99,13 @@ impl Queue {
         let workers = self.pace.workers(busy + waiting, &Vec::from_iter(running), warm, now);
         // A repeat may need a node that has no worker.
         let least = FIRST_WORKERS.max(busy + usize::from(repeats > 0));
+        let guess = if self.pace.is_known() { 0 } else { self.tasks.list.input_bytes / BYTES_PER_WORKER };
         let paused = Vec::from_iter(self.trials.paused(&self.surroundings.ready, now));
         let held_up = self
             .workers
             .values()
             .filter(|it| waiting > 0 && it.holding.is_empty() && paused.contains(&&it.node));
-        workers.max(least).min(busy + waiting) + held_up.count()
+        workers.max(least).max(guess as usize).min(busy + waiting) + held_up.count()
     }
 
     /// Once only repeats are left, the next workers go where the first of them has not failed.

@@ -45,6 +45,10 @@ impl Pace {
         (self.count > 0.0).then(|| self.seconds / self.count)
     }
 
+    pub(super) fn is_known(&self) -> bool {
+        self.mean().is_some()
+    }
+
     /// The tasks of one lease.
     pub(super) fn lease(&self) -> usize {
         self.mean().map_or(1.0, |mean| (LEASE_SECONDS / mean).clamp(1.0, MAX_LEASE)) as usize

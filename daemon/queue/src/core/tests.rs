@@ -128,6 +128,15 @@ fn short_tasks_get_long_leases_and_few_workers_and_long_ones_a_worker_each() {
 }
 
 #[test]
+fn large_inputs_get_more_workers_until_their_tasks_turn_out_short() {
+    let mut queue = opened(&"- ".repeat(100), 0);
+    queue.tasks.list.input_bytes = 1 << 30;
+    assert_eq!(queue.review(ready("ab"), Duration::ZERO).workers, 8);
+    queue.hear(&"a".into(), &Ask { finished: 2, finished_micros: 5000, ..Ask::default() }, Duration::ZERO);
+    assert_eq!(queue.review(ready("ab"), Duration::ZERO).workers, 2);
+}
+
+#[test]
 fn short_tasks_that_use_their_container_up_get_a_worker_each() {
     let mut queue = opened(&"- ".repeat(100), 0);
     queue.hear(&"a".into(), &Ask { finished: 1, finished_micros: 5000, ..Ask::default() }, Duration::ZERO);
