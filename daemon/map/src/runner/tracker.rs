@@ -69,6 +69,7 @@ pub(crate) struct Tracker {
     pub running: HashMap<String, Running>,
     /// Whether its queue cannot read one of its files.
     pub is_stuck: bool,
+    pub is_suspended: bool,
     /// Keys that have succeeded, until the caller takes them.
     pub succeeded: Vec<String>,
     /// The attempts that have ended, until the caller takes them. One may appear more than once.

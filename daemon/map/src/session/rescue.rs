@@ -74,8 +74,9 @@ impl<'a> Rescuer<'a, '_> {
             let before = std::mem::replace(&mut ended, progress.counts.done + progress.counts.failed);
             // The reduce step may be waiting in a read.
             let may_wait = oldest == 0 || tracker.borrow().is_stuck || ended == progress.counts.total;
-            let is_lost =
-                may_replace && may_wait && before == ended && self.lacks_something().await.unwrap_or(false);
+            // The replacement of a suspended one would run.
+            let is_stalled = may_wait && before == ended && !tracker.borrow().is_suspended;
+            let is_lost = may_replace && is_stalled && self.lacks_something().await.unwrap_or(false);
             lost_since = is_lost.then(|| lost_since.unwrap_or(began));
             if lost_since
                 .map(|since| since.elapsed())

@@ -226,6 +226,7 @@ impl Runner for Workflows<'_> {
         let ended = async || {
             let summary = client.summary(name).await?;
             tracker.borrow_mut().is_stuck = text(&summary["status"]["message"]).ends_with(OUT_OF_REACH);
+            tracker.borrow_mut().is_suspended = summary["spec"]["suspend"] == true;
             if is_finished(&summary) { client.get(WORKFLOWS, name).await.map(Some) } else { Ok(None) }
         };
         let why_no_pod = async || {

@@ -4,6 +4,7 @@ use super::cases::run;
 use gaggle_lab::bench::on_cluster;
 
 /// Two runs, over the same inputs. `later` waits before it reads its input, and `begun` finishes its last task only on d3.
+/// It is suspended during the recovery.
 const RUNS: &str = r#"
 [ -d in ] || { mkdir in; for n in 1 2 3 4; do seq $n 90000 > in/$n; done; }
 behind() { setsid -f sh -c 'name=$1; shift; "$@" > $name.log 2>&1; echo $? > $name.code' sh "$@" > /dev/null 2>&1; }
@@ -21,13 +22,15 @@ has_three() { gaggle workflow get $name | grep 'Progress: *3/4'; }; soon has_thr
 
 const ON_D3: &str = r#"
 behind begun $common -o begun --reduce 'cat {inputs} | wc -l' in/* -- sh -c "$begun"; soon test -s begun/3; soon test -s begun/1
+gaggle workflow get @latest -o name > begun.name; gaggle workflow suspend @latest
 behind later $common -o later --on kubernetes.io/hostname=d3 in/* -- sh -c "$later"; soon grep 'slowest: ' later.log
 grep 'upload: 0 copied' later.log
 "#;
 
 const RECOVERED: &str = r#"
 soon grep 'no quorum' later.log; gaggle recover --yes; touch go; soon gaggle volume put go gaggle-map:inputs/
-for name in later begun; do for try in 1 2 3 4 5; do soon test -s $name.code && break; done; cat $name.log; is 0 $name.code; done
+ends() { for try in 1 2 3 4 5; do soon test -s $1.code && break; done; cat $1.log; is 0 $1.code; }
+ends later; sleep 16; no grep stopping begun.log; gaggle workflow resume $(cat begun.name); ends begun
 grep 'upload of what only nodes have that are off' later.log; no grep stopping later.log; [ "$(cat later/* | xargs)" = '90000 89999 89998 89997' ]
 grep 'stopping map-.*only nodes that are off' begun.log; grep '4 files: .* 0 failed' begun.log
 cmp in/1 begun/1; is 90000 begun/4; is 90003 begun/reduced
