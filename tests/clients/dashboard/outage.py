@@ -1,7 +1,5 @@
 """A member of the lab watches a run of `gaggle map`, while the test that runs this cuts the power of d3 and then of d2."""
 
-import time
-
 from browser import dashboard, gaggle, run, until
 
 MAP = "map --image busybox --detach -o out"
@@ -40,7 +38,9 @@ def a_member_sees_a_lost_node_and_lost_quorum(browser):
         name = gaggle(f"{MAP} --cpu 100m --param n=999 -- sleep {{n}}").split()[-1]
         browser.click("Cluster")
         browser.see("Running", within="[aria-label='Recent runs']")
-        time.sleep(2)
+        browser.click(name, "[aria-label='Recent runs'] a")
+        browser.see("1 running", within=".facts")
+        browser.click("Cluster")
         print("kill d2")
         browser.see("No quorum", within="[role=alert]")
         browser.look("member-no-quorum")
