@@ -17,10 +17,10 @@ pub(super) fn uproot(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures
     run(bench, source, &format!("'{python}' muons.py write in {MUON_FILES}; mkdir direct"))?;
     bench.each(|node| node.load(&skim.join("image.tar")))?;
     run(bench, source, "sync -f .")?;
-    let direct = timed(
-        bench,
-        &format!("ls in | xargs -P $(nproc) -I @ sh -c '\"$0\" muons.py in/@ > direct/@' '{python}'"),
-    )?;
+    // As in the image. Idle threads of OpenBLAS would spin.
+    let xargs = "OPENBLAS_NUM_THREADS=1 xargs -P $(nproc) -I @";
+    let direct =
+        timed(bench, &format!("ls in | {xargs} sh -c '\"$0\" muons.py in/@ > direct/@' '{python}'"))?;
     bench.up()?;
     let line = "gaggle map --image gaggle-skim:1 --include muons.py -o out in/* -- python3 muons.py {input}";
     let ours = timed(bench, line)?;
