@@ -36,6 +36,9 @@ pub struct Attributes {
     pub mtime_ns: i64,
     /// Reads must name it, and fail once the file has changed.
     pub version: Version,
+    /// Its path has these attributes for as long as the volume exists. Release 0.4.0 never says so.
+    #[serde(default)]
+    pub is_fixed: bool,
 }
 
 impl Attributes {

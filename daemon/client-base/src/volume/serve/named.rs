@@ -49,7 +49,8 @@ impl NamedFiles {
 
 impl Files for NamedFiles {
     fn stat(&self, path: &Path) -> Result<Attributes, Failure> {
-        self.0.get(path).map(|(attributes, _)| *attributes).ok_or(Failure::NotFound)
+        let (attributes, _) = self.0.get(path).ok_or(Failure::NotFound)?;
+        Ok(Attributes { is_fixed: true, ..*attributes })
     }
 
     fn list(&self, path: &Path, after: &[u8]) -> Result<Vec<(Name, Attributes)>, Failure> {

@@ -61,6 +61,7 @@ pub(super) fn stamp(host: &OsStr, absolute: &Path, file: &File) -> io::Result<St
         size: metadata.len(),
         mtime_ns: nanoseconds(metadata.modified()?),
         version,
+        is_fixed: false,
     };
     Ok(Stamp { attributes, changed })
 }
@@ -331,6 +332,7 @@ mod tests {
         assert_eq!(server.names("", "1"), ["1.5", "2"]);
         assert_eq!(server.names("1", ""), ["x"]);
         assert_eq!(server.stat("2/b"), Err(Failure::NotFound));
+        assert_eq!(server.stat("2/a"), Ok(Reply::Attributes(Attributes { is_fixed: true, ..attributes })));
         assert_eq!(server.read("2/a".as_ref(), server.settled_version("2/a"), 0, 1), Ok(b"a".into()));
     }
 

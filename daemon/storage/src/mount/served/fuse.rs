@@ -180,7 +180,12 @@ impl AsyncFilesystem for FileSystem {
             .entry(ino)
             .or_insert(Node { path, attributes, lookups: 0, is_cached: false })
             .lookups += 1;
-        let ttl = if attributes.is_directory { DIRECTORY_TTL } else { Duration::ZERO };
+        let ttl = match attributes {
+            // uproot opens a file again for each of its baskets.
+            Attributes { is_fixed: true, .. } => ATTRIBUTES_TTL,
+            Attributes { is_directory: true, .. } => DIRECTORY_TTL,
+            _ => Duration::ZERO,
+        };
         Ok(EntryResponse::new(ttl, ttl, described, Generation(0)))
     }
 
