@@ -4,7 +4,11 @@ use super::tasks::{Plan, Task};
 use crate::spec::BatchSize;
 
 /// A part is written once all its inputs are stored, and those stay until all its tasks have ended. So it has few uploads.
-const PART_BYTES: u64 = 2 << 20;
+const FIRST_PART_BYTES: u64 = 2 << 20;
+/// Each part costs a commit. Later ones are larger, since the workers have tasks by then.
+const MAX_PART_BYTES: u64 = 8 << 20;
+/// A part may have this fraction of the bytes before it.
+const GROWTH_DIVISOR: u64 = 4;
 const PART_FILES: usize = 64;
 /// Of a part, and of a batch with `auto`. More would save less than 1 % of the commits or containers.
 const MAX_TASKS: usize = 1000;
@@ -17,6 +21,7 @@ const BATCHES_PER_PLACE: usize = 2;
 pub(crate) fn parts<'a>(plan: &Plan, tasks: &[&'a Task]) -> Vec<Vec<&'a Task>> {
     let command: usize = plan.command.words.iter().chain(&plan.entrypoint).map(String::len).sum();
     let mut parts: Vec<Vec<&Task>> = Vec::new();
+    let mut before = 0;
     let mut bytes = 0;
     let mut files = 0;
     for task in tasks {
@@ -25,11 +30,13 @@ pub(crate) fn parts<'a>(plan: &Plan, tasks: &[&'a Task]) -> Vec<Vec<&'a Task>> {
         let own_files = plan.uploads(task).filter(|_| plan.packed_input(task).is_none()).count();
         bytes += own_bytes;
         files += own_files;
-        let fits = bytes <= PART_BYTES && files <= PART_FILES;
+        let limit = (before / GROWTH_DIVISOR).clamp(FIRST_PART_BYTES, MAX_PART_BYTES);
+        let fits = bytes <= limit && files <= PART_FILES;
         match parts.last_mut().filter(|part| fits && part.len() < MAX_TASKS) {
             Some(part) => part.push(task),
             None => {
                 parts.push(vec![task]);
+                before += bytes - own_bytes;
                 bytes = own_bytes;
                 files = own_files;
             }

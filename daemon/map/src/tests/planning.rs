@@ -215,16 +215,21 @@ fn the_largest_run_fits_one_workflow_of_workers() {
 
 #[test]
 fn a_part_of_the_task_list_waits_for_few_uploads() {
-    let dir = tempfile::tempdir().unwrap();
-    let sizes = [3 << 20, 1 << 20, 1 << 20].into_iter().chain([5000; 65]).chain([10; 100]);
-    let files = sizes.enumerate().map(|(index, size)| {
-        let path = dir.path().join(index.to_string());
-        fs::write(&path, vec![0; size]).unwrap();
-        format!("{} ", path.display())
-    });
-    let (_, plan) = plan(&(files.collect::<String>() + "-- x {input}")).unwrap();
-    let parts = division::parts(&plan, &Vec::from_iter(&plan.tasks));
-    assert_eq!(Vec::from_iter(parts.iter().map(Vec::len)), [1, 1, 64, 102]);
+    let lengths = |sizes: Vec<usize>| {
+        let dir = tempfile::tempdir().unwrap();
+        let files = sizes.into_iter().enumerate().map(|(index, size)| {
+            let path = dir.path().join(index.to_string());
+            fs::write(&path, vec![0; size]).unwrap();
+            format!("{} ", path.display())
+        });
+        let (_, plan) = plan(&(files.collect::<String>() + "-- x {input}")).unwrap();
+        Vec::from_iter(division::parts(&plan, &Vec::from_iter(&plan.tasks)).iter().map(Vec::len))
+    };
+    assert_eq!(
+        lengths([&[3 << 20, 1 << 20, 1 << 20][..], &[5000; 65], &[10; 100]].concat()),
+        [1, 1, 64, 102]
+    );
+    assert_eq!(lengths(vec![1_500_000; 36]), [1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 3, 3, 4, 5, 5, 4]);
 }
 
 #[test]
