@@ -17,10 +17,13 @@ pub(super) fn uproot(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures
     run(bench, source, &format!("'{python}' muons.py write in {MUON_FILES}; mkdir direct"))?;
     bench.each(|node| node.load(&skim.join("image.tar")))?;
     run(bench, source, "sync -f .")?;
-    // As in the image. Idle threads of OpenBLAS would spin.
-    let xargs = "OPENBLAS_NUM_THREADS=1 xargs -P $(nproc) -I @";
-    let direct =
-        timed(bench, &format!("ls in | {xargs} sh -c '\"$0\" muons.py in/@ > direct/@' '{python}'"))?;
+    let xargs = |at_once: &str| {
+        // As in the image. Idle threads of OpenBLAS would spin.
+        let xargs = format!("OPENBLAS_NUM_THREADS=1 xargs -P {at_once} -I @");
+        timed(bench, &format!("ls in | {xargs} sh -c '\"$0\" muons.py in/@ > direct/@' '{python}'"))
+    };
+    let direct = xargs("$(nproc)")?;
+    let crowded = xargs(&places(bench))?;
     bench.up()?;
     let line = "gaggle map --image gaggle-skim:1 --include muons.py -o out in/* -- python3 muons.py {input}";
     let ours = timed(bench, line)?;
@@ -29,15 +32,20 @@ pub(super) fn uproot(bench: &Bench, arguments: &Arguments) -> Result<Vec<Figures
         ("120 uproot tasks, seconds", ours),
         ("  xargs, seconds", direct),
         ("  relative to xargs", ours / direct),
+        ("  relative to xargs with as many at a time", ours / crowded),
     ]])
+}
+
+/// For a shell: how many tasks the cluster runs at a time. Each node offers all cores.
+fn places(bench: &Bench) -> String {
+    format!("$(($(nproc) * {}))", bench.desktops().len())
 }
 
 /// The seconds that so many tasks of a shell line take with these options of `gaggle map`, and their ratio to `xargs`.
 fn compare(bench: &Bench, options: &str, count: u32, line: &str) -> Result<[f64; 2]> {
     let source = bench.desktop(1);
     run(bench, source, "rm -rf direct out; mkdir direct; sync -f .")?;
-    // As many at a time as the cluster has places.
-    let places = format!("$(($(nproc) * {}))", bench.desktops().len());
+    let places = places(bench);
     let direct = timed(
         bench,
         &format!("seq {count} | xargs -P {places} -I {{n}} busybox sh -c '({line}) > direct/n-{{n}}' 2> log"),
