@@ -6,7 +6,7 @@ use crate::paths::{NODE, RESULTS, SUBMISSION, TASK, WORK};
 use crate::root::Root;
 use crate::settings::Settings;
 use crate::tree::Snapshot;
-use crate::workdir::Workdir;
+use crate::workdir::{MOUNT_TABLE, Workdir};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, Write};
@@ -42,10 +42,10 @@ struct Baseline {
 
 impl Container {
     pub fn prepare(settings: &Settings) -> io::Result<Self> {
-        let table = fs::read("/proc/self/mountinfo")?;
+        let table = fs::read(MOUNT_TABLE)?;
         let mounts = BTreeMap::from_iter(mounts::parse(&table).map(|mount| (mount.point.clone(), mount)));
         fs::create_dir_all(Path::new(TASK).join(OUTPUT))?;
-        let workdir = Workdir::prepare(settings, mounts.keys().cloned().collect())?;
+        let workdir = Workdir::prepare(settings)?;
         let baseline = Baseline::take(settings, &mounts);
         thread::sleep(TICK);
         Ok(Self { workdir, baseline })

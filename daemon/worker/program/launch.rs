@@ -27,19 +27,7 @@ pub struct Launcher {
 
 impl Launcher {
     pub fn new(settings: &Settings, directory: &Path) -> io::Result<Self> {
-        let mut variables = BTreeMap::from_iter(env::vars_os());
-        variables.remove(OsStr::new(SUBMISSION_VARIABLE));
-        variables.insert("PWD".into(), directory.into());
-        for library in LIBRARIES.split(' ').filter(|_| settings.limits_threads) {
-            let value = variables.entry(format!("{library}_THREADS").into()).or_default();
-            if value.is_empty() {
-                *value = env::var_os("GAGGLE_CPUS").unwrap_or_default();
-            }
-        }
-        if settings.has_variables {
-            let exported = exports(&fs::read(VARIABLES)?);
-            variables.extend(exported.ok_or_else(|| io::Error::other(format!("{VARIABLES} is malformed")))?);
-        }
+        let variables = variables(settings, directory)?;
         let search_path = variables.get(OsStr::new("PATH")).cloned().unwrap_or(DEFAULT_PATH.into());
         let shell = [env::var_os("PATH"), Some(DEFAULT_PATH.into())];
         let shell = shell.iter().flatten().find_map(|path| find(b"sh", path));
@@ -79,6 +67,24 @@ impl Launcher {
             (result, _) => result,
         }
     }
+}
+
+/// The environment of a task that starts in this directory.
+pub fn variables(settings: &Settings, directory: &Path) -> io::Result<BTreeMap<OsString, OsString>> {
+    let mut variables = BTreeMap::from_iter(env::vars_os());
+    variables.remove(OsStr::new(SUBMISSION_VARIABLE));
+    variables.insert("PWD".into(), directory.into());
+    for library in LIBRARIES.split(' ').filter(|_| settings.limits_threads) {
+        let value = variables.entry(format!("{library}_THREADS").into()).or_default();
+        if value.is_empty() {
+            *value = env::var_os("GAGGLE_CPUS").unwrap_or_default();
+        }
+    }
+    if settings.has_variables {
+        let exported = exports(&fs::read(VARIABLES)?);
+        variables.extend(exported.ok_or_else(|| io::Error::other(format!("{VARIABLES} is malformed")))?);
+    }
+    Ok(variables)
 }
 
 fn find(name: &[u8], search_path: &OsStr) -> Option<PathBuf> {

@@ -1,4 +1,4 @@
-//! A task's log: its end is kept, and it is copied to the pod's log as it arrives, each line after the task's title.
+//! A task's log: its end is kept, and it is copied to the pod's log as it arrives.
 
 use crate::settings::{FAILED, MAX_LOG_BYTES};
 use std::fmt::Display;
@@ -8,8 +8,10 @@ use std::io::{self, Write};
 /// programs take to print it.
 const SHOWN_LINES: usize = 1000;
 
-pub struct Log<'a> {
-    shown: Shown<'a>,
+pub struct Log {
+    shown: Shown,
+    /// Of each second.
+    shown_lines: usize,
     kept: Vec<u8>,
     /// The lines of this second that have ended.
     lines: usize,
@@ -18,18 +20,35 @@ pub struct Log<'a> {
 }
 
 /// The task's part of the pod's log.
-struct Shown<'a> {
-    title: &'a str,
+struct Shown {
+    /// Begins each line.
+    prefix: String,
     is_line_open: bool,
 }
 
-impl<'a> Log<'a> {
-    pub fn new(title: &'a str) -> Self {
-        Self { shown: Shown { title, is_line_open: false }, kept: Vec::new(), lines: 0, held: 0 }
+impl Log {
+    /// For a pod with many tasks.
+    pub fn titled(title: &str) -> Self {
+        Self::new(format!("{title}: "), SHOWN_LINES)
+    }
+
+    /// The pod's log is exactly the task's.
+    pub fn plain() -> Self {
+        Self::new(String::new(), usize::MAX)
+    }
+
+    fn new(prefix: String, shown_lines: usize) -> Self {
+        Self {
+            shown: Shown { prefix, is_line_open: false },
+            shown_lines,
+            kept: Vec::new(),
+            lines: 0,
+            held: 0,
+        }
     }
 
     pub fn write(&mut self, bytes: &[u8]) {
-        let first = lines(bytes).take(SHOWN_LINES.saturating_sub(self.lines)).map(<[u8]>::len).sum();
+        let first = lines(bytes).take(self.shown_lines.saturating_sub(self.lines)).map(<[u8]>::len).sum();
         self.shown.write(&bytes[..first]);
         self.lines += line_breaks(bytes);
         self.held += bytes.len() - first;
@@ -42,10 +61,10 @@ impl<'a> Log<'a> {
     /// Shows the last of the lines that were held back.
     pub fn end_second(&mut self) {
         let held = &self.kept[self.kept.len().saturating_sub(self.held)..];
-        let length: usize = lines(held).rev().take(SHOWN_LINES).map(<[u8]>::len).sum();
+        let length: usize = lines(held).rev().take(self.shown_lines).map(<[u8]>::len).sum();
         let last = &held[held.len() - length..];
         if length < self.held {
-            let count = self.lines - SHOWN_LINES - line_breaks(last);
+            let count = self.lines - self.shown_lines - line_breaks(last);
             let remark =
                 format!("[{count} lines are not shown live; read the log once the task has ended]\n");
             self.shown.write(remark.as_bytes());
@@ -74,13 +93,13 @@ impl<'a> Log<'a> {
     }
 }
 
-impl Shown<'_> {
+impl Shown {
     /// A task does not fail because the pod's log does.
     fn write(&mut self, bytes: &[u8]) {
         let mut shown = Vec::new();
         for line in lines(bytes) {
             if !self.is_line_open {
-                shown.extend(self.title.bytes().chain(*b": "));
+                shown.extend(self.prefix.bytes());
             }
             shown.extend(line);
             self.is_line_open = !line.ends_with(b"\n");

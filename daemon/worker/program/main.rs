@@ -1,13 +1,4 @@
-//! The worker: process 1 of a pod, which leases tasks from the leader's queue and runs them one after another.
-//!
-//! | Thread | Job |
-//! |---|---|
-//! | The main one | Runs each [`task`], and makes the [`container`] look new again |
-//! | [`queue`] | Talks to the leader, reads the leased tasks, and ends the program |
-//! | [`commit`] | Writes finished tasks to the volume |
-//! | [`await_stop`] | Waits for the node's signal |
-//!
-//! They share only the [`ledger`].
+//! The worker: process 1 of a pod, which supervises its tasks. By its [`Role`] it runs a [`series`] of them, or one [`alone`].
 
 #[allow(dead_code)]
 #[path = "../src/facts.rs"]
@@ -33,6 +24,8 @@ mod version;
 #[path = "../src/wire.rs"]
 mod wire;
 
+mod alone;
+mod batch;
 mod commit;
 mod container;
 mod digits;
@@ -46,6 +39,8 @@ mod processes;
 mod queue;
 mod record;
 mod root;
+mod series;
+mod shared;
 mod socket;
 mod sys;
 mod task;
@@ -53,82 +48,84 @@ mod tree;
 mod unpack;
 mod workdir;
 
-use container::{Condition, Container};
-use ledger::Ledger;
-use settings::{NODE_VARIABLE, SUBMISSION_VARIABLE, Settings};
-use std::convert::Infallible;
+use settings::{ATTEMPT_VARIABLE, Role, Settings};
 use std::fmt::Display;
 use std::io::{self, Write};
-use std::time::Duration;
+use std::str::FromStr;
 use std::{env, fs, process, thread};
 use sys::Signals;
-use task::Runner;
 use wire::Wire;
 
 /// As a shell reports SIGTERM.
 const STOPPED: i32 = 143;
-/// The time for committing and reporting after a signal.
-const STOP_GRACE: Duration = Duration::from_secs(1);
-
-static LEDGER: Ledger = Ledger::new();
+/// Kubernetes sets it in the pods of an Indexed Job.
+const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
 
 fn main() {
-    if env::args_os().nth(1).is_some_and(|word| word == settings::UNPACK) {
-        return unpack::run().unwrap_or_else(|error| {
-            fail(format_args!("cannot read the tasks' results: {error}; repeat the command"))
-        });
-    }
-    // Only process 1 adopts all that a task leaves running, and any other would kill processes that are not a task's.
-    if process::id() != 1 {
-        eprintln!(
-            "the worker must be process 1 of its container; give the pod a process namespace of its own"
-        );
-        process::exit(1);
-    }
-    let Err(error) = run();
+    let mut words = env::args_os().skip(1);
+    let role = words.next().and_then(|word| Role::parse(word.to_str()?));
+    let settings = words.next().and_then(|word| Settings::take(&mut word.as_encoded_bytes()));
+    let ended = match (role, settings) {
+        (Some(Role::Unpack), _) => {
+            return unpack::run().unwrap_or_else(|error| {
+                fail(format_args!("cannot read the tasks' results: {error}; repeat the command"))
+            });
+        }
+        (Some(Role::Queue), Some(settings)) => series::serve_queue(settings),
+        (Some(Role::Batch), Some(settings)) => series::run_batch(settings),
+        (Some(Role::Job), Some(settings)) => alone::run_indexed(settings),
+        (Some(Role::Task), Some(settings)) => {
+            alone::parse(words).and_then(|it| alone::run_given(settings, &it))
+        }
+        (Some(Role::Shell), Some(settings)) => {
+            alone::parse(words).and_then(|it| alone::enter(&settings, &it))
+        }
+        _ => fail("the worker cannot read its settings; update gaggle on this node"),
+    };
+    let Err(error) = ended;
     fail(format_args!(
         "the worker cannot go on: {error}; check the free space on this node, and that the image has no files in /gaggle"
     ));
 }
 
-fn run() -> io::Result<Infallible> {
-    // The threads inherit the mask that these set.
+/// Ends the program after `tidy` once the node tells it to stop, so that a task that is told to stop cannot pass for finished.
+/// Returns the signals of children. It comes before any thread is started, since those inherit the mask.
+fn catch_signals(tidy: fn()) -> io::Result<Signals> {
     let stops = Signals::catch(&[sys::SIGTERM, sys::SIGINT])?;
     let children = Signals::catch(&[sys::SIGCHLD])?;
-    let settings = env::args_os().nth(1).and_then(|word| Settings::take(&mut word.as_encoded_bytes()));
-    let settings =
-        settings.unwrap_or_else(|| fail("the worker cannot read its settings; update gaggle on this node"));
-    let variable =
-        |name| env::var(name).unwrap_or_else(|_| fail(format_args!("the worker's pod must set {name}")));
-    let node = variable(NODE_VARIABLE);
-    let submission = variable(SUBMISSION_VARIABLE);
-    thread::Builder::new().spawn(move || await_stop(&stops))?;
-    let mut container = Container::prepare(&settings)?;
-    let counts_failures = settings.counts_failures;
-    let mut runner = Runner::new(settings, container.directory(), node.clone(), submission, children)?;
-    thread::Builder::new().spawn(|| queue::serve(&LEDGER))?;
-    thread::Builder::new().spawn(move || commit::serve(&LEDGER, &node))?;
-    loop {
-        let (lease, task) = LEDGER.begin();
-        let (entry, condition) = runner.run(&task, lease.attempt, &LEDGER);
-        let condition = if condition == Condition::Reusable { container.restore() } else { condition };
-        LEDGER.finish(entry, condition, counts_failures);
-    }
+    thread::Builder::new().spawn(move || {
+        // A task's `kill 1` has a sender in this namespace.
+        while stops.next_sender().is_ok_and(|sender| sender != 0) {}
+        tidy();
+        process::exit(STOPPED);
+    })?;
+    Ok(children)
 }
 
-fn await_stop(stops: &Signals) {
-    // A task's `kill 1` has a sender in this namespace.
-    while stops.next_sender().is_ok_and(|sender| sender != 0) {}
-    LEDGER.stop();
-    thread::sleep(STOP_GRACE);
-    process::exit(STOPPED);
+fn variable<T: FromStr>(name: &str) -> T {
+    let value = env::var(name).ok().and_then(|value| value.parse().ok());
+    value.unwrap_or_else(|| fail(format_args!("the worker's pod must set {name}")))
 }
 
-/// Ends the pod with this message. The leader gives its tasks to other workers.
+/// That of a pod with a task or a batch of its own.
+fn attempt_of_pod() -> u32 {
+    env::var(ATTEMPT_VARIABLE).ok().and_then(|value| value.parse().ok()).unwrap_or(0)
+}
+
+/// Ends the pod with this message. Its tasks are left to other pods.
 fn fail(message: impl Display) -> ! {
     _ = writeln!(io::stderr(), "{message}");
+    terminate(1, message)
+}
+
+/// The message becomes part of the pod's status.
+fn terminate(code: i32, message: impl Display) -> ! {
     _ = fs::write("/dev/termination-log", format!("{message}\n"));
-    process::exit(1)
+    process::exit(code)
+}
+
+fn fail_to_read_list(error: &io::Error) -> ! {
+    fail(format_args!("cannot read the task list in the volume: {error}; repeat the command"))
 }
 
 /// For a write to the run's volume.

@@ -2,9 +2,9 @@
 
 use crate::ledger::Ledger;
 use crate::list::Task;
-use crate::paths::{DONE, LOG, RESULTS, TASK};
+use crate::paths::{DONE, RESULTS, TASK};
 use crate::record::End;
-use crate::settings::SMALL_BYTES;
+use crate::settings::{SMALL_BYTES, SUBMISSION_VARIABLE};
 use crate::{sys, tree};
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -14,6 +14,15 @@ use std::path::{Path, PathBuf};
 
 /// The directory of the result, in [`TASK`] and in the volume.
 pub const OUTPUT: &str = "output";
+
+/// What makes a result's files durable.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Durability {
+    /// gaggle's volumes apply a pod's changes in order, so its next commit does.
+    Ordered,
+    /// In a claim of Kubernetes, each needs an `fsync`.
+    Synced,
+}
 
 pub enum Output {
     Packed {
@@ -34,14 +43,21 @@ impl Output {
         }
     }
 
+    /// For a result that the task has written to the volume itself.
+    pub fn sync(&self) -> io::Result<()> {
+        let Self::Files(files) = self else { return Ok(()) };
+        let mut regular = files.iter().filter(|(_, metadata)| metadata.is_file());
+        regular.try_for_each(|(relative, _)| File::open(Path::new(TASK).join(relative))?.sync_all())
+    }
+
     /// `None` if the attempt was cancelled meanwhile.
-    pub fn keep(self, task: &Task, submission: &str, ledger: &Ledger) -> Option<End> {
+    pub fn keep(self, task: &Task, ledger: &Ledger, durability: Durability) -> Option<End> {
         let files = match self {
             Self::Packed { suffix, content } => return Some(End::Packed { suffix, content }),
             Self::Files(files) => files,
         };
         let permit = || if ledger.confirm() { Ok(()) } else { Err(io::ErrorKind::Interrupted.into()) };
-        match store(&files, &Path::new(RESULTS).join(&task.key), submission, &permit) {
+        match store(&files, &Path::new(RESULTS).join(&task.key), durability, &permit) {
             Ok(()) => Some(End::Stored),
             Err(_) if ledger.is_cancelled() => None,
             Err(error) => crate::fail_to_store(&format!("the result of {}", task.title), &error),
@@ -79,29 +95,39 @@ fn packable(task: &Task, files: &[(PathBuf, Metadata)]) -> Option<(PathBuf, Stri
     (is_alone && is_plain && is_data && metadata.len() <= SMALL_BYTES).then_some((path, suffix))
 }
 
-/// The volume applies a pod's changes in order, so the journal's commit makes these durable too.
 fn store(
     files: &[(PathBuf, Metadata)],
     directory: &Path,
-    submission: &str,
+    durability: Durability,
     permit: tree::Permit,
 ) -> io::Result<()> {
+    let close = |file: File| {
+        if durability == Durability::Synced {
+            file.sync_all()?;
+        }
+        sys::close_checked(file)
+    };
     permit()?;
     match fs::create_dir(directory) {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            let names = tree::names(directory)?;
-            // The marker goes first, so that a part of the old result never counts as done.
-            for prefix in [DONE, LOG, OUTPUT] {
-                let mut old = names.iter().filter(|name| name.as_bytes().starts_with(prefix.as_bytes()));
-                old.try_for_each(|name| tree::remove(&directory.join(name)))?;
-            }
-        }
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => clear(directory)?,
         result => result?,
     }
     for (relative, metadata) in files {
         tree::copy_entry(&Path::new(TASK).join(relative), metadata, &directory.join(relative), permit)?
-            .map_or(Ok(()), sys::close_checked)?;
+            .map_or(Ok(()), close)?;
     }
     permit()?;
-    sys::close_checked(File::create(directory.join(format!("{DONE}{submission}")))?)
+    close(File::create(marker(directory))?)
+}
+
+/// Empties a result's directory. The marker goes first, so that a part of the old result never counts as done.
+pub fn clear(directory: &Path) -> io::Result<()> {
+    let mut names = tree::names(directory)?;
+    names.sort_by_key(|name| !name.as_bytes().starts_with(DONE.as_bytes()));
+    names.iter().try_for_each(|name| tree::remove(&directory.join(name)))
+}
+
+/// The file that says that this submission has completed the result in the directory.
+pub fn marker(directory: &Path) -> PathBuf {
+    directory.join(format!("{DONE}{}", crate::variable::<String>(SUBMISSION_VARIABLE)))
 }

@@ -1,7 +1,6 @@
 //! Watches the processes of a task until none is left: their output, their time and their memory.
 
 use crate::journal::Cause;
-use crate::ledger::Ledger;
 use crate::log::Log;
 use crate::memory::Memory;
 use crate::sys::{self, Reaped, Signals};
@@ -18,6 +17,9 @@ const KILL_PATIENCE: Duration = Duration::from_secs(5);
 /// What a pipe holds.
 pub const BUFFER_BYTES: usize = 64 << 10;
 
+/// Whether the task must end at once. SIGCHLD announces that.
+pub type Cancelled<'a> = &'a dyn Fn() -> bool;
+
 /// What was seen of a task's processes.
 #[derive(Default)]
 pub struct Observed {
@@ -28,23 +30,23 @@ pub struct Observed {
     pub has_survivors: bool,
 }
 
-pub struct Watch<'a, 'b> {
+pub struct Watch<'a> {
     pub children: &'a Signals,
     /// Standard output and standard error, until their end.
     pub pipes: [Option<PipeReader>; 2],
     pub buffer: &'a mut [u8],
-    pub log: &'a mut Log<'b>,
+    pub log: &'a mut Log,
     pub observed: Observed,
 }
 
-impl Watch<'_, '_> {
+impl Watch<'_> {
     /// `command` is the ID of the first process.
     pub fn run(
         mut self,
         command: i32,
         timeout: Option<Duration>,
         memory: &Memory,
-        ledger: &Ledger,
+        is_cancelled: Cancelled,
     ) -> Observed {
         let timeout = timeout.unwrap_or(Duration::MAX);
         let mut grace_end = Duration::MAX;
@@ -64,7 +66,7 @@ impl Watch<'_, '_> {
                     }
                     continue;
                 }
-                Reaped::AllRunning if self.observed.failure.is_some() || ledger.is_cancelled() => break true,
+                Reaped::AllRunning if self.observed.failure.is_some() || is_cancelled() => break true,
                 Reaped::AllRunning => {}
             }
             if age >= timeout.min(grace_end) {
@@ -81,7 +83,7 @@ impl Watch<'_, '_> {
             age += MAX_COUNTED_GAP.min(now - woke);
             woke = now;
         };
-        self.observed.has_survivors = has_children && !self.kill();
+        self.observed.has_survivors = has_children && !self.kill(command);
         // The limit is for a survivor that keeps writing.
         let draining = Instant::now();
         while self.pipes.iter().any(Option::is_some)
@@ -92,14 +94,14 @@ impl Watch<'_, '_> {
     }
 
     /// Whether all processes are gone.
-    fn kill(&mut self) -> bool {
+    fn kill(&mut self, command: i32) -> bool {
         let began = Instant::now();
         while began.elapsed() < KILL_PATIENCE {
             match sys::reap() {
                 Reaped::NoChildren => return true,
                 Reaped::Child { .. } => {}
                 Reaped::AllRunning => {
-                    sys::kill_others();
+                    sys::kill_task(command);
                     self.wait(SAMPLE_INTERVAL);
                 }
             }

@@ -1,27 +1,26 @@
-//! The thread that talks to the leader's queue, and reads the leased tasks from the list.
+//! The thread that asks for leases, and reads the leased tasks from the list.
 
 use crate::ledger::Ledger;
 use crate::list::Task;
-use crate::paths::{self, QUEUE_SOCKET, SUBMISSION};
-use crate::protocol::{Lease, Reply};
-use crate::socket::Socket;
+use crate::paths::{self, SUBMISSION};
+use crate::protocol::{Ask, Lease, Reply};
 use crate::{sys, wire};
 use std::collections::hash_map::{Entry, HashMap};
 use std::fs::File;
 use std::io::{self, BufReader, Seek};
 use std::path::Path;
+use std::thread;
 use std::time::{Duration, Instant, SystemTime};
-use std::{process, thread};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 const MAX_OPEN_PARTS: usize = 32;
-const MAX_TASK_BYTES: usize = 64 << 20;
+pub const MAX_TASK_BYTES: usize = 64 << 20;
 
-pub fn serve(ledger: &Ledger) {
+/// `call` holds no descriptor yet. Returns the exit code.
+pub fn serve(ledger: &Ledger, mut call: impl FnMut(&Ask) -> io::Result<Reply>) -> i32 {
     // SAFETY: the thread has just begun, and the ledger holds no descriptors.
     unsafe { sys::detach_descriptors() };
-    let mut socket = Socket::new(QUEUE_SOCKET);
     let mut list = List::default();
     let mut answered = Instant::now();
     let mut pause = FIRST_PAUSE;
@@ -29,7 +28,7 @@ pub fn serve(ledger: &Ledger) {
         let ask = ledger.next_ask(answered);
         let began = Instant::now();
         let sent = SystemTime::now();
-        let Ok(reply) = socket.call::<Reply>(&ask) else {
+        let Ok(reply) = call(&ask) else {
             thread::sleep(pause);
             pause = LONGEST_PAUSE.min(pause * 2);
             continue;
@@ -37,11 +36,9 @@ pub fn serve(ledger: &Ledger) {
         answered = began;
         pause = FIRST_PAUSE;
         let tasks = reply.leases.iter().map(|lease| list.read(*lease)).collect::<io::Result<_>>();
-        let tasks = tasks.unwrap_or_else(|error| {
-            crate::fail(format_args!("cannot read the task list in the volume: {error}; repeat the command"))
-        });
+        let tasks = tasks.unwrap_or_else(|error| crate::fail_to_read_list(&error));
         if let Some(code) = ledger.settle(&ask, sent, &reply, tasks) {
-            process::exit(code);
+            return code;
         }
     }
 }

@@ -43,11 +43,18 @@ impl Entry {
 }
 
 impl Record<'_> {
-    pub fn encode(&self) -> Entry {
-        let Self { key, attempt, node, log, .. } = self;
-        let hundredths = self.took.as_millis() / 10;
+    pub fn facts(&self) -> String {
         let peak = self.peak_bytes.map(|bytes| bytes.to_string()).unwrap_or_default();
         let marks = String::from_iter(self.marks.iter().map(|mark| char::from(*mark as u8)));
+        format!("{},{},{peak},{marks},{}", self.hundredths(), self.attempt, self.node)
+    }
+
+    fn hundredths(&self) -> u128 {
+        self.took.as_millis() / 10
+    }
+
+    pub fn encode(&self) -> Entry {
+        let Self { key, attempt, log, .. } = self;
         let ending = match &self.end {
             End::Packed { suffix, content } => format!("packed,{suffix},{}:{key}:ok", base64(content)),
             End::Stored => format!("stored,,:{key}:ok"),
@@ -56,9 +63,9 @@ impl Record<'_> {
                 format!("{},,{excerpt}:{key}:{attempt}", cause.word())
             }
         };
-        let line = format!(">{hundredths},{ending}:");
+        let line = format!(">{},{ending}:", self.hundredths());
         let sum = checksum(line.as_bytes());
-        let journal = format!("+{hundredths},{attempt},{peak},{marks},{node},{sum}\n{line}\n");
+        let journal = format!("+{},{sum}\n{line}\n", self.facts());
         let failure = if let End::Failed(cause) = self.end { Some(cause) } else { None };
         let has_log = failure.map_or(!log.is_empty(), |cause| cause != Cause::Outgrown);
         let log = if has_log { format!(">{key} {attempt}\n{}\n<\n", base64(log)) } else { String::new() };

@@ -1,4 +1,4 @@
-//! The calls of the C library that `std` lacks. The constants and layouts are the same on x86-64 and AArch64.
+//! The calls of the C library that `std` lacks. The constants and layouts are the same on x86-64 and AArch64, with glibc and musl.
 
 use std::ffi::{CStr, CString, c_char, c_int, c_long, c_short, c_uint, c_ulong};
 use std::fs::File;
@@ -34,6 +34,7 @@ unsafe extern "C" {
     safe fn kill(pid: c_int, signal: c_int) -> c_int;
     fn mkfifo(path: *const c_char, mode: c_uint) -> c_int;
     fn poll(list: *mut Polled, length: c_ulong, timeout_ms: c_int) -> c_int;
+    fn prctl(option: c_int, ...) -> c_int;
     fn signalfd(descriptor: c_int, set: &SignalSet, flags: c_int) -> c_int;
     fn sigprocmask(how: c_int, set: &SignalSet, old: *mut SignalSet) -> c_int;
     fn syscall(number: c_long, ...) -> c_long;
@@ -156,9 +157,17 @@ pub fn reap() -> Reaped {
     }
 }
 
-/// Kills all other processes of the container.
-pub fn kill_others() {
-    kill(-1, SIGKILL);
+/// Kills all other processes of the container. Where that has no process namespace of its own, only the command's group.
+pub fn kill_task(command: c_int) {
+    kill(if std::process::id() == 1 { -1 } else { -command }, SIGKILL);
+}
+
+/// Makes this process the parent of descendants that lose theirs, as process 1 is.
+pub fn adopt_orphans() -> io::Result<()> {
+    const SET_CHILD_SUBREAPER: c_int = 36;
+    // SAFETY: this option takes a number.
+    checked(unsafe { prctl(SET_CHILD_SUBREAPER, 1 as c_ulong, 0 as c_ulong, 0 as c_ulong, 0 as c_ulong) })
+        .map(drop)
 }
 
 /// Wakes the thread that waits for children.

@@ -5,14 +5,13 @@ use crate::facts::Mark;
 use crate::inputs;
 use crate::journal::Cause;
 use crate::launch::Launcher;
-use crate::ledger::Ledger;
 use crate::list::Task;
 use crate::log::Log;
 use crate::memory::Memory;
 use crate::output::Output;
-use crate::processes::{BUFFER_BYTES, Observed, Watch};
-use crate::record::{End, Entry, Record};
-use crate::settings::Settings;
+use crate::processes::{BUFFER_BYTES, Cancelled, Observed, Watch};
+use crate::record::{End, Record};
+use crate::settings::{NODE_VARIABLE, Settings};
 use crate::sys::Signals;
 use crate::tree::{self, path_of};
 use std::collections::BTreeSet;
@@ -30,51 +29,46 @@ pub struct Runner {
     settings: Settings,
     directory: PathBuf,
     node: String,
-    submission: String,
     launcher: Launcher,
     memory: Memory,
     children: Signals,
     buffer: Vec<u8>,
 }
 
-/// What is known of the running attempt.
-struct Attempt<'a> {
+/// What is known of an attempt.
+pub struct Attempt<'a> {
     task: &'a Task,
-    log: Log<'a>,
-    marks: Vec<Mark>,
+    number: u32,
+    pub log: Log,
+    pub marks: Vec<Mark>,
+    took: Duration,
     peak_bytes: Option<u64>,
-    condition: Condition,
+    pub condition: Condition,
+}
+
+impl<'a> Attempt<'a> {
+    pub fn new(task: &'a Task, number: u32, log: Log) -> Self {
+        let condition = Condition::Reusable;
+        Self { task, number, log, marks: Vec::new(), took: Duration::ZERO, peak_bytes: None, condition }
+    }
 }
 
 impl Runner {
-    pub fn new(
-        settings: Settings,
-        directory: &Path,
-        node: String,
-        submission: String,
-        children: Signals,
-    ) -> io::Result<Self> {
-        let launcher = Launcher::new(&settings, directory)?;
-        let buffer = vec![0; BUFFER_BYTES];
+    pub fn new(settings: Settings, directory: &Path, children: Signals) -> io::Result<Self> {
         Ok(Self {
+            launcher: Launcher::new(&settings, directory)?,
             settings,
             directory: directory.into(),
-            node,
-            submission,
-            launcher,
+            node: crate::variable(NODE_VARIABLE),
             memory: Memory::find(),
             children,
-            buffer,
+            buffer: vec![0; BUFFER_BYTES],
         })
     }
 
-    /// There is no entry if the attempt was cancelled.
-    pub fn run(&mut self, task: &Task, number: u32, ledger: &Ledger) -> (Option<Entry>, Condition) {
-        let log = Log::new(&task.title);
-        let mut attempt =
-            Attempt { task, log, marks: Vec::new(), peak_bytes: None, condition: Condition::Reusable };
+    pub fn run(&mut self, attempt: &mut Attempt, is_cancelled: Cancelled) -> Result<Output, Cause> {
         let began = Instant::now();
-        let outcome = self.try_run(&mut attempt, ledger).unwrap_or_else(|error| {
+        let outcome = self.try_run(attempt, is_cancelled).unwrap_or_else(|error| {
             attempt.log.note(format_args!(
                 "cannot write the task's files on {}, or read its result: {error}",
                 self.node
@@ -82,34 +76,32 @@ impl Runner {
             attempt.condition = Condition::Spent;
             Err(Cause::Exit(1))
         });
-        let took = began.elapsed();
-        let Attempt { mut log, marks, peak_bytes, condition, .. } = attempt;
-        let condition = if took > MAX_REUSED_AFTER { Condition::Spent } else { condition };
-        if ledger.is_cancelled() {
-            log.close(Some("stopped".into()));
-            return (None, condition);
+        attempt.took = began.elapsed();
+        if attempt.took > MAX_REUSED_AFTER {
+            attempt.condition = Condition::Spent;
         }
-        log.close(outcome.as_ref().err().map(|cause| cause.message()));
-        let end = match outcome {
-            Ok(output) => output.keep(task, &self.submission, ledger),
-            Err(cause) => Some(End::Failed(cause)),
-        };
-        let Self { node, .. } = self;
-        let record = |end| Record {
-            key: &task.key,
-            attempt: number,
-            node,
-            took,
-            peak_bytes,
-            marks: &marks,
+        outcome
+    }
+
+    pub fn record<'a>(&'a self, attempt: &'a Attempt, end: End) -> Record<'a> {
+        Record {
+            key: &attempt.task.key,
+            attempt: attempt.number,
+            node: &self.node,
+            took: attempt.took,
+            peak_bytes: attempt.peak_bytes,
+            marks: &attempt.marks,
             end,
-            log: log.end(),
-        };
-        (end.map(|end| record(end).encode()), condition)
+            log: attempt.log.end(),
+        }
     }
 
     /// The outer error is the worker's, and the inner one the task's.
-    fn try_run(&mut self, attempt: &mut Attempt, ledger: &Ledger) -> io::Result<Result<Output, Cause>> {
+    fn try_run(
+        &mut self,
+        attempt: &mut Attempt,
+        is_cancelled: Cancelled,
+    ) -> io::Result<Result<Output, Cause>> {
         let task = attempt.task;
         // The directory may have been made anew.
         env::set_current_dir(&self.directory)?;
@@ -119,7 +111,7 @@ impl Runner {
         }
         inputs::provide(task)?;
         let had = if task.prints_result { visible_names(&self.directory) } else { BTreeSet::new() };
-        let observed = self.execute(attempt, ledger)?;
+        let observed = self.execute(attempt, is_cancelled)?;
         attempt.peak_bytes = observed.peak_bytes;
         attempt.marks.extend(observed.wrote_errors.then_some(Mark::WroteErrors));
         let has_kills = self.memory.has_new_kills();
@@ -142,7 +134,7 @@ impl Runner {
         })
     }
 
-    fn execute(&mut self, attempt: &mut Attempt, ledger: &Ledger) -> io::Result<Observed> {
+    fn execute(&mut self, attempt: &mut Attempt, is_cancelled: Cancelled) -> io::Result<Observed> {
         let task = attempt.task;
         tree::create_parent(path_of(&task.output))?;
         let (output_pipe, stdout): (_, OwnedFd) = match task.prints_result {
@@ -167,7 +159,12 @@ impl Runner {
             log: &mut attempt.log,
             observed: Observed::default(),
         };
-        Ok(watch.run(command, self.settings.timeout_seconds.map(Duration::from_secs), &self.memory, ledger))
+        Ok(watch.run(
+            command,
+            self.settings.timeout_seconds.map(Duration::from_secs),
+            &self.memory,
+            is_cancelled,
+        ))
     }
 
     /// For a command that has succeeded. `had` is what its working directory had before.

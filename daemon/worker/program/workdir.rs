@@ -2,14 +2,15 @@
 
 use crate::paths::{INCLUDE, WORK};
 use crate::settings::Settings;
-use crate::sys;
 use crate::tree::{self, Snapshot};
+use crate::{mounts, sys};
 use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use std::{env, fs, io};
 
+pub const MOUNT_TABLE: &str = "/proc/self/mountinfo";
 /// File times are coarse. Copies are dated back by this, so that a write right afterwards still changes them.
 const COPY_AGE: Duration = Duration::from_secs(2);
 
@@ -30,7 +31,8 @@ enum Content {
 }
 
 impl Workdir {
-    pub fn prepare(settings: &Settings, mount_points: BTreeSet<PathBuf>) -> io::Result<Self> {
+    pub fn prepare(settings: &Settings) -> io::Result<Self> {
+        let mount_points = mounts::parse(&fs::read(MOUNT_TABLE)?).map(|mount| mount.point).collect();
         let given = env::current_dir()?;
         let (path, content) = if settings.has_includes {
             (WORK.into(), Content::Includes)

@@ -30,7 +30,7 @@ pub enum Mark {
     FoundFiles = b'f',
     /// The kernel killed one of its processes for lack of memory, and `--allow-oom-kills` was given.
     LostProcess = b'm',
-    /// Its container could not keep the log.
+    /// Its container could not keep the log. Only stored results have it.
     NoLog = b'n',
 }
 

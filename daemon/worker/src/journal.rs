@@ -1,7 +1,7 @@
 //! The journal in which workers, and the batches of a Job, record how their tasks have ended.
 //!
 //! Each task that ends adds the line `>HUNDREDTHS,WHAT,SUFFIX,BASE64:KEY:END:`. A line may be repeated, or cut short.
-//! The line before it is `+FACTS`, which release 0.3.0 neither writes nor reads. A worker adds `,CHECKSUM` to that, and a line that
+//! The line before it is `+FACTS`, which release 0.3.0 neither writes nor reads. It ends in `,CHECKSUM`, except in release 0.4.0, and a line that
 //! differs from its [`checksum`] is no record.
 //!
 //! | `WHAT` | `END` | `BASE64` |

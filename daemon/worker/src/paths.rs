@@ -34,6 +34,8 @@ pub const VARIABLES: &str = "/gaggle/variables";
 pub const ROSTER: &str = "roster";
 /// The directory in [`SUBMISSION`] of the task list. It is apart from the journals, which clients keep listing.
 pub const LIST: &str = "list";
+/// The name in [`SUBMISSION`] of the task list of a Job without batches, which has one part.
+pub const JOB_LIST: &str = "tasks";
 /// Ends the name of a journal.
 pub const JOURNAL: &str = ".journal";
 /// Ends the name of a file of logs.
@@ -52,4 +54,9 @@ pub fn part(index: u32) -> String {
 /// counts how often a user has retried the Workflow.
 pub fn files_of(node: &str, round: u32) -> String {
     format!("{node}.{round}")
+}
+
+/// The same for the batch with this index.
+pub fn files_of_batch(index: usize) -> String {
+    format!("batch-{}", index + 1)
 }

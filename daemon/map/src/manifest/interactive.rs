@@ -3,11 +3,13 @@
 use super::job::{self, CONTAINER, Profile};
 use super::pod::{self, DATA, Parts};
 use super::script::{self, TASK_DIRECTORY};
+use super::supervisor;
 use crate::plan::layout::INPUTS;
 use crate::plan::{Plan, Step, Task, Work, escape};
 use crate::spec::Spec;
 use gaggle_base::platform::to_bytes;
 use gaggle_sched::scheduler::unescape;
+use gaggle_worker::settings::Role;
 use k8s_openapi::api::core::v1::Pod;
 
 /// Ends the pod of a client that was killed.
@@ -23,8 +25,8 @@ pub(crate) fn pod(spec: &Spec, plan: &Plan, work: &Work<'_>, profile: Option<Pro
     let [input, output] = paths(plan, work.groups[0][0]);
     let shell = escape(script::inline("interact", &[]).as_bytes());
     let words = vec!["sh".into(), "-c".into(), shell, "sh".into(), input, output.clone()];
-    let text = script::lines("enter", &[("start", &script::start(spec, plan, Step::Map))]);
-    parts.run("shell", &text, script::arguments(spec, plan, Step::Map, &output, words));
+    let arguments = supervisor::arguments(spec, plan, Step::Map, output, words);
+    parts.supervise(work.provider, Role::Shell, &supervisor::settings(spec, plan, Step::Map), arguments);
     parts.container.name = CONTAINER.into();
     parts.container.stdin = Some(true);
     parts.container.stdin_once = Some(true);

@@ -1,14 +1,15 @@
-//! The Jobs of a run on Kubernetes, and the task list that they read.
+//! The Jobs of a run on Kubernetes, and its helper pod.
 
-use super::affinity;
 use super::limits::Limits;
 use super::pod::{self, DATA, GPU, KEPT_SECONDS, Parts, RECIPE, quantities};
-use super::script::{self, BATCH_DIRECTORY, SERVE, quoted};
+use super::script::{self, BATCH_DIRECTORY, SERVE};
+use super::{affinity, supervisor};
 use crate::plan::layout::{BATCHES, INPUTS, TASKS};
-use crate::plan::{Placement, Plan, Pods, Step, Work};
+use crate::plan::{Placement, Plan, Pods, Provider, Step, Work};
 use crate::spec::Spec;
 use gaggle_base::pods::LARGE_SHM;
 use gaggle_sched::controller::DISRUPTION_TARGET;
+use gaggle_worker::settings::{ATTEMPT_VARIABLE, POD_VARIABLE, Role};
 use k8s_openapi::api::batch::v1::{self as batch, Job, JobSpec};
 use k8s_openapi::api::core::v1::{self as core, Container, Pod, PodSpec, PodTemplateSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -182,10 +183,8 @@ pub(crate) fn task_pod(
     pods: Pods,
 ) -> PodTemplateSpec {
     let step = if pods == Pods::Reduce { Step::Reduce } else { Step::Map };
-    let (mut parts, name, script) = if pods == Pods::Batches {
-        let script =
-            script::inline("job-batch", &[("job", job), ("batch", &script::lines("batch-pod", &[]))]);
-        (Parts::for_batch(spec, plan, job), "batch", script)
+    let (mut parts, role) = if pods == Pods::Batches {
+        (Parts::for_batch(spec, plan, job), Role::Batch)
     } else {
         let mut parts = Parts::new(spec);
         // For the link that stands in for a mount of the task's directory.
@@ -193,13 +192,12 @@ pub(crate) fn task_pod(
         parts.mount_data(&format!("/gaggle/{TASKS}"), TASKS);
         parts.mount_data(&format!("/gaggle/{INPUTS}"), INPUTS).read_only = Some(true);
         parts.mount_data(BATCH_DIRECTORY, &format!("{BATCHES}/{}/{job}", plan.recipe)).read_only = Some(true);
-        let task = script::task(spec, plan, step, job);
-        (parts, step.name(), script::lines("job-task", &[("job", job), ("task", &task)]))
+        (parts, Role::Job)
     };
     parts.complete(spec, plan, step, job);
-    parts.run(name, &script, Vec::new());
-    parts.set_from_field("GAGGLE_POD", "metadata.uid");
-    parts.set_from_field("GAGGLE_ATTEMPT", &format!("metadata.annotations['{FAILURE_COUNT}']"));
+    parts.supervise(Provider::Client, role, &supervisor::settings(spec, plan, step), Vec::new());
+    parts.set_from_field(POD_VARIABLE, "metadata.uid");
+    parts.set_from_field(ATTEMPT_VARIABLE, &format!("metadata.annotations['{FAILURE_COUNT}']"));
     pod_template(spec, profile, parts)
 }
 
@@ -207,16 +205,14 @@ pub(crate) fn task_pod(
 fn add_shared_memory(spec: &Spec, parts: &mut Parts) {
     let is_taken = spec.program.mounts.iter().any(|mount| Path::new(SHM_DIRECTORY).starts_with(&mount.path));
     if parts.annotations.contains_key(LARGE_SHM) && !is_taken {
-        let empty_dir = Some(core::EmptyDirVolumeSource { medium: Some("Memory".into()), size_limit: None });
-        parts.volumes.push(core::Volume { name: "shm".into(), empty_dir, ..Default::default() });
-        parts.mount("shm", SHM_DIRECTORY);
+        parts.add_memory("shm", SHM_DIRECTORY);
     }
 }
 
 /// Fits a pod to what the namespace admits.
 pub(super) fn pod_template(spec: &Spec, profile: &Profile, mut parts: Parts) -> PodTemplateSpec {
     add_shared_memory(spec, &mut parts);
-    let Parts { container, init, mut volumes, .. } = parts;
+    let Parts { container, init, mut volumes, provider, .. } = parts;
     let is_restricted = profile.user != User::Any;
     let complete = |mut container: Container| {
         container.image = Some(profile.image.clone());
@@ -254,8 +250,8 @@ pub(super) fn pod_template(spec: &Spec, profile: &Profile, mut parts: Parts) -> 
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
         security_context: Some(security),
-        affinity: affinity::of(spec),
-        node_selector: Some(spec.resources.labels.clone()),
+        affinity: affinity::of(spec, provider),
+        node_selector: Some(affinity::selector(spec, provider)),
         volumes: Some(volumes),
         init_containers: Some(init.map(complete).into_iter().collect()),
         containers: vec![complete(Container { name: CONTAINER.into(), ..container })],
@@ -281,17 +277,4 @@ pub(super) fn pod_template(spec: &Spec, profile: &Profile, mut parts: Parts) -> 
             Some(vec![core::PodAffinityTerm { label_selector, topology_key, ..Default::default() }]);
     }
     PodTemplateSpec { metadata: Some(metadata), spec: Some(pod) }
-}
-
-/// A line of shell code for each index of a Job without batches.
-pub(crate) fn task_list(spec: &Spec, plan: &Plan, work: &Work<'_>) -> Vec<u8> {
-    let tasks =
-        work.groups.iter().flatten().map(|task| (&task.key, script::task_arguments(spec, plan, task)));
-    let reduce = work.reduce.iter().map(|reduce| (&reduce.key, script::reduce_arguments(spec, plan, reduce)));
-    let lines = tasks.chain(reduce).flat_map(|(key, arguments)| {
-        // The arguments are escaped for a pod's `args`, so they have no line breaks, and each `$` is doubled.
-        let arguments = quoted(arguments.iter().map(|word| word.replace("$$", "$")));
-        script::section("job-line", &[("key", key.as_bytes()), ("arguments", &arguments)])
-    });
-    lines.collect()
 }

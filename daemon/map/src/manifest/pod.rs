@@ -6,7 +6,7 @@ use super::script::{
 };
 use super::{affinity, variables, zone};
 use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, REFERENCES, TASKS};
-use crate::plan::{Image, Placement, Plan, Step, quote, sizing};
+use crate::plan::{Image, Placement, Plan, Provider, Step, quote, sizing};
 use crate::spec::Spec;
 use gaggle_base::pods::LARGE_SHM;
 use gaggle_sched::images::{PINS, Pins};
@@ -14,7 +14,7 @@ use gaggle_sched::required_paths::REQUIRE;
 use gaggle_sched::scheduler::{READS, USER};
 use gaggle_sched::storage::FAIL_WHEN_FULL;
 use gaggle_worker::paths;
-use gaggle_worker::settings::NODE_VARIABLE;
+use gaggle_worker::settings::{NODE_VARIABLE, SUBMISSION_VARIABLE};
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::api::core::v1::{
     Container, EnvVar, Pod, PodSpec, ResourceRequirements, Volume, VolumeMount,
@@ -46,6 +46,8 @@ pub(crate) struct Parts {
     pub init: Option<Container>,
     pub volumes: Vec<Volume>,
     pub annotations: BTreeMap<String, String>,
+    /// Set if it runs the worker's program.
+    pub provider: Option<Provider>,
 }
 
 impl Parts {
@@ -78,7 +80,8 @@ impl Parts {
     pub(crate) fn for_batch(spec: &Spec, plan: &Plan, owner: &str) -> Self {
         let mut pod = Self::new(spec);
         pod.add_empty("task", TASK_DIRECTORY);
-        pod.add_empty(INPUTS, paths::INPUTS);
+        // It has only links and small files. On a disk, making and removing those takes much of a short task's time.
+        pod.add_memory(INPUTS, paths::INPUTS);
         pod.mount_data(BATCH_DIRECTORY, &format!("{BATCHES}/{}/{owner}", plan.recipe));
         pod.mount_data(STORED_DIRECTORY, INPUTS).read_only = Some(true);
         pod.mount_data(paths::RESULTS, TASKS);
@@ -98,6 +101,13 @@ impl Parts {
 
     pub(crate) fn add_empty(&mut self, name: &str, path: &str) {
         self.volumes.push(empty_dir(name));
+        self.mount(name, path);
+    }
+
+    /// The same in memory, of which the pod's limit sets the size.
+    pub(crate) fn add_memory(&mut self, name: &str, path: &str) {
+        let empty_dir = Some(core::EmptyDirVolumeSource { medium: Some("Memory".into()), size_limit: None });
+        self.volumes.push(Volume { name: name.into(), empty_dir, ..Volume::default() });
         self.mount(name, path);
     }
 
@@ -155,7 +165,11 @@ impl Parts {
     pub(crate) fn complete(&mut self, spec: &Spec, plan: &Plan, step: Step, owner: &str) {
         self.use_image(spec, &plan.image);
         self.add_empty("work", paths::WORK);
-        self.add_empty("scratch", SCRATCH_DIRECTORY);
+        if step == Step::Reduce {
+            self.add_empty("scratch", SCRATCH_DIRECTORY);
+        }
+        self.set(SUBMISSION_VARIABLE, owner);
+        variables::public(&spec.program).for_each(|(name, value)| self.set(name, &script::literal(value)));
         self.set_from_field(NODE_VARIABLE, "spec.nodeName");
         self.set("GAGGLE_CPUS", &spec.resources.cpu.value.unsigned_abs().div_ceil(1000).max(1).to_string());
         if let Some((name, value)) = plan.image.findings.locale(&spec.program) {
@@ -208,7 +222,7 @@ impl Parts {
         self.annotations.insert(FAIL_WHEN_FULL.into(), "true".into());
     }
 
-    /// `name` is the script's `$0`. It follows [`Self::complete`], so that the init container gets no arguments.
+    /// `name` is the script's `$0`.
     pub(crate) fn run(&mut self, name: &str, script: &str, arguments: Vec<String>) {
         self.container.command = Some(vec!["sh".into(), "-c".into(), script.replace('$', "$$"), name.into()]);
         self.container.args = Some(arguments);
@@ -297,14 +311,15 @@ pub(crate) fn trial(spec: &Spec, name: &str) -> Pod {
 }
 
 /// A pod without a Workflow, on gaggle.
-pub(crate) fn single(spec: &Spec, name: &str, Parts { container, init, volumes, annotations }: Parts) -> Pod {
+pub(crate) fn single(spec: &Spec, name: &str, parts: Parts) -> Pod {
+    let Parts { container, init, volumes, annotations, provider } = parts;
     let pod = PodSpec {
         restart_policy: Some("Never".into()),
         init_containers: init.map(|init| vec![init]),
         containers: vec![container],
         volumes: Some(volumes),
-        affinity: affinity::of(spec),
-        node_selector: Some(spec.resources.labels.clone()),
+        affinity: affinity::of(spec, provider),
+        node_selector: Some(affinity::selector(spec, provider)),
         ..PodSpec::default()
     };
     let metadata =

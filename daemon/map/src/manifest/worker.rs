@@ -1,70 +1,57 @@
-//! The workers of a Workflow: their pod, the task list that they read, and the roster of their run.
+//! What workers read in the volume: task lists, and the roster of their run.
 //!
 //! Small inputs travel in the list and small results in a journal, so they cost no files of their own. A task sees the same paths as
 //! in a pod of its own, since its result may depend on them.
 
-use super::pod::Parts;
-use super::{script, variables};
+use super::{reduce, script};
 use crate::plan::layout::INPUTS;
 use crate::plan::{Plan, Results, Step, Stored, Task, Work};
 use crate::spec::Spec;
 use gaggle_base::listing::escape;
 use gaggle_base::platform::to_bytes;
-use gaggle_client_base::duration::whole_seconds;
 use gaggle_sched::scheduler::unescape;
-use gaggle_worker::WORKER;
 use gaggle_worker::list::{self, Packed, Place};
 use gaggle_worker::roster::{Earlier, Member};
-use gaggle_worker::settings::{SUBMISSION_VARIABLE, Settings};
 use gaggle_worker::wire::Wire;
 use std::collections::{BTreeSet, HashSet};
 
-pub(super) fn pod(spec: &Spec, plan: &Plan, work: &Work<'_>) -> Parts {
-    let owner = &work.name;
-    let settings = Settings {
-        timeout_seconds: spec.policy.timeout.map(whole_seconds),
-        allows_oom_kills: spec.policy.allows_oom_kills,
-        most_memory: work.placement.sizes.map(|sizes| sizes.most),
-        counts_failures: spec.policy.max_fails.is_some(),
-        limits_threads: spec.resources.limits_threads,
-        has_includes: plan.files.includes.is_some(),
-        has_variables: variables::script(&spec.program).is_some(),
-        mounts: plan.mounts.clone(),
-    };
-    // Kubernetes would expand `$(NAME)`.
-    let literal = |text: &[u8]| String::from_utf8_lossy(text).replace('$', "$$");
-    let mut pod = Parts::for_batch(spec, plan, owner);
-    // It has only links and small files. On a disk, making and removing those takes much of a short task's time.
-    for volume in pod.volumes.iter_mut().filter(|volume| volume.name == INPUTS) {
-        volume.empty_dir.get_or_insert_default().medium = Some("Memory".into());
-    }
-    pod.complete(spec, plan, Step::Map, owner);
-    pod.annotations.insert(WORKER.into(), "true".into());
-    pod.set(SUBMISSION_VARIABLE, owner);
-    variables::public(&spec.program).for_each(|(name, value)| pod.set(name, &literal(value)));
-    pod.container.command = Some(vec![script::worker_program()]);
-    pod.container.args = Some(vec![literal(&settings.encode())]);
-    pod
-}
-
-/// A part of the list, with the content of each task's [packed input](Plan::packed_input).
+/// A part of the list of a queue, or a batch, with the content of each task's [packed input](Plan::packed_input).
 pub(crate) fn part(spec: &Spec, plan: &Plan, tasks: &[(&Task, Option<Vec<u8>>)]) -> Vec<u8> {
     let mut part = Vec::new();
     tasks.iter().for_each(|(task, packed)| listed(spec, plan, task, packed.clone()).write(&mut part));
     part
 }
 
+/// The task of each index of a Job without batches.
+pub(crate) fn job_list(spec: &Spec, plan: &Plan, work: &Work<'_>) -> Vec<u8> {
+    let tasks = work.groups.iter().flatten();
+    let tasks = tasks.map(|task| alone(spec, plan, Step::Map, &task.key, script::task_words(plan, task)));
+    let last = work.reduce.iter().map(|it| alone(spec, plan, Step::Reduce, &it.key, reduce::words(plan, it)));
+    tasks.chain(last).flat_map(|task| task.encode()).collect()
+}
+
+/// For a pod that mounts the inputs. The `{output}` and the command are escaped.
+fn alone(
+    spec: &Spec,
+    plan: &Plan,
+    step: Step,
+    key: &str,
+    (output, words): (String, Vec<String>),
+) -> list::Task {
+    list::Task {
+        key: key.into(),
+        words: script::command(spec, plan, step, words).map(|word| unescape(&word)).collect(),
+        output: unescape(&output),
+        prints_result: !plan.command.writes_output(step),
+        ..list::Task::default()
+    }
+}
+
 fn listed(spec: &Spec, plan: &Plan, task: &Task, packed: Option<Vec<u8>>) -> list::Task {
-    let (output, words) = script::task_words(plan, task);
-    let entrypoint = script::entrypoint(spec, plan, Step::Map).into_iter().map(Vec::from);
     let stored: BTreeSet<_> =
         plan.uploads(task).filter(|_| packed.is_none()).map(|placed| placed.hash).collect();
     list::Task {
-        key: task.key.clone(),
         title: task.item.title(),
-        words: entrypoint.chain(words.iter().map(|word| unescape(word))).collect(),
-        output: unescape(&output),
-        prints_result: !plan.command.writes_output(Step::Map),
         // Only a stored result can be sealed, which is when an input that is not uploaded is checked for changes.
         may_pack: !plan.may_change(task),
         stored: Vec::from_iter(stored),
@@ -72,6 +59,7 @@ fn listed(spec: &Spec, plan: &Plan, task: &Task, packed: Option<Vec<u8>>) -> lis
         packed: packed
             .zip(script::input(plan, task))
             .map(|(content, path)| Packed { path: unescape(&path), content }),
+        ..alone(spec, plan, Step::Map, &task.key, script::task_words(plan, task))
     }
 }
 

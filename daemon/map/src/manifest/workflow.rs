@@ -2,14 +2,13 @@
 
 use super::pod::{self, DATA, KEPT_SECONDS, Parts, RECIPE};
 use super::script::{self, BATCH_DIRECTORY, PACKED_DIRECTORY, TASK_DIRECTORY};
-use super::{affinity, worker};
+use super::{affinity, reduce, supervisor};
 use crate::plan::layout::{BATCHES, INPUTS, TASKS, WORKER};
-use crate::plan::{Plan, Pods, Reduce, Step, Task, Work, escape, sizing};
+use crate::plan::{Plan, Pods, Provider, Reduce, Step, Task, Work, escape, sizing};
 use crate::spec::Spec;
 use gaggle_base::platform::to_bytes;
 use gaggle_sched::scheduler::{AVOID_NODES, AWAIT_READS, READS};
-use gaggle_worker::NODE_LABEL;
-use gaggle_worker::settings::FAILED_VARIABLE;
+use gaggle_worker::settings::{ATTEMPT_VARIABLE, FAILED_VARIABLE, Role, Settings};
 use gaggle_workflow::limits::MAX_VALUE_BYTES;
 use gaggle_workflow::names::{API_VERSION, DISPLAY_NAME};
 use gaggle_workflow::pool::{self, FAILED_OUTPUT, KEY_OUTPUT, QUEUE, TaskList};
@@ -214,7 +213,7 @@ fn map_template(spec: &Spec, plan: &Plan, work: &Work<'_>, fields: &Strings) -> 
     let output = script::output(&tag("name"));
     let values = (0..plan.command.parameters().count()).map(|index| tag(&format!("p{index}")));
     let words = plan.command.map_words(&tag("input"), &output, &values.collect::<Vec<_>>());
-    let mut pod = task_pod(spec, plan, Step::Map, script::arguments(spec, plan, Step::Map, &output, words));
+    let mut pod = task_pod(spec, plan, work, Step::Map, (output, words));
     let title = (DISPLAY_NAME.to_owned(), tag(if fields.contains_key("title") { "title" } else { "name" }));
     pod.annotations.extend([title.clone()]);
     let reads = ["reads", "input"].into_iter().find(|field| fields.contains_key(*field));
@@ -222,7 +221,14 @@ fn map_template(spec: &Spec, plan: &Plan, work: &Work<'_>, fields: &Strings) -> 
     Template { annotations: Some([title].into()), ..template(spec, work, Step::Map, pod, fields) }
 }
 
-fn task_pod(spec: &Spec, plan: &Plan, step: Step, arguments: Vec<String>) -> Parts {
+/// The `{output}` and the command are escaped.
+fn task_pod(
+    spec: &Spec,
+    plan: &Plan,
+    work: &Work<'_>,
+    step: Step,
+    (output, words): (String, Vec<String>),
+) -> Parts {
     let mut pod = Parts::new(spec);
     pod.mount_data(TASK_DIRECTORY, &format!("{TASKS}/{}", tag("key")));
     pod.mount_data(&format!("/gaggle/{INPUTS}"), INPUTS).read_only = Some(true);
@@ -232,19 +238,19 @@ fn task_pod(spec: &Spec, plan: &Plan, step: Step, arguments: Vec<String>) -> Par
     }
     pod.complete(spec, plan, step, OWNER);
     if spec.policy.retries > 0 {
-        pod.set("GAGGLE_ATTEMPT", "{{retries}}");
+        pod.set(ATTEMPT_VARIABLE, "{{retries}}");
     }
-    pod.run(step.name(), &script::task(spec, plan, step, OWNER), arguments);
+    let arguments = supervisor::arguments(spec, plan, step, output, words);
+    pod.supervise(work.provider, Role::Task, &supervisor::settings(spec, plan, step), arguments);
     pod
 }
 
 fn reduce_template(spec: &Spec, plan: &Plan, work: &Work<'_>, reduce: &Reduce, values: &Strings) -> Template {
-    let mut pod = task_pod(spec, plan, Step::Reduce, script::reduce_arguments(spec, plan, reduce));
+    let mut pod = task_pod(spec, plan, work, Step::Reduce, reduce::words(plan, reduce));
     if reduce.queued.is_empty() {
         return template(spec, work, Step::Reduce, pod, values);
     }
     // The worker's program takes the results out of the journals.
-    pod.annotations.insert(gaggle_worker::WORKER.into(), "true".into());
     pod.mount_data(BATCH_DIRECTORY, &directory(plan, work)).read_only = Some(true);
     pod.set(FAILED_VARIABLE, &tag(FAILED_OUTPUT));
     let mut template = template(spec, work, Step::Reduce, pod, values);
@@ -252,18 +258,17 @@ fn reduce_template(spec: &Spec, plan: &Plan, work: &Work<'_>, reduce: &Reduce, v
     if let Some((sizes, container)) = work.placement.sizes.zip(template.container.as_mut()) {
         pod::set_limit(container, "memory", &sizing::quantity(sizes.most));
     }
-    with_worker_program(template)
+    template
 }
 
 fn worker_template(spec: &Spec, plan: &Plan, work: &Work<'_>) -> Template {
-    let template = template(spec, work, Step::Map, worker::pod(spec, plan, work), &Strings::new());
+    let mut pod = Parts::for_batch(spec, plan, &work.name);
+    pod.complete(spec, plan, Step::Map, &work.name);
+    let most_memory = work.placement.sizes.map(|sizes| sizes.most);
+    let settings = Settings { most_memory, ..supervisor::settings(spec, plan, Step::Map) };
+    pod.supervise(Provider::Node, Role::Queue, &settings, Vec::new());
     // The queue retries tasks.
-    Template { name: WORKER, retry_strategy: None, ..with_worker_program(template) }
-}
-
-fn with_worker_program(mut template: Template) -> Template {
-    template.node_selector.get_or_insert_default().insert(NODE_LABEL.into(), "true".into());
-    template
+    Template { name: WORKER, retry_strategy: None, ..template(spec, work, Step::Map, pod, &Strings::new()) }
 }
 
 /// That of the submission, in the volume.
@@ -309,8 +314,8 @@ fn template(spec: &Spec, work: &Work<'_>, step: Step, mut pod: Parts, fields: &S
         container: Some(pod.container),
         init_containers: pod.init.map(|init| [init]),
         volumes: Some(pod.volumes),
-        affinity: affinity::of(spec),
-        node_selector: Some(spec.resources.labels.clone()).filter(|labels| !labels.is_empty()),
+        affinity: affinity::of(spec, pod.provider),
+        node_selector: Some(affinity::selector(spec, pod.provider)).filter(|labels| !labels.is_empty()),
         retry_strategy: (retries > 0).then(|| RetryStrategy {
             limit: retries.to_string(),
             retry_policy: "Always",

@@ -4,7 +4,7 @@ use super::history::History;
 
 use super::results::Results;
 use super::stored::{Reduce, Seal};
-use super::submission::{Kind, Lifecycle, Placement, Pods, Submission, Work};
+use super::submission::{Kind, Lifecycle, Placement, Pods, Provider, Submission, Work};
 use super::tasks::Task;
 use crate::spec::{Mode, Policy};
 use gaggle_workflow::record::Phase;
@@ -110,13 +110,14 @@ pub(crate) fn missing<'a>(
 pub(crate) struct Division<'a> {
     pub kind: Kind,
     pub pods: Pods,
+    pub provider: Provider,
     /// The tasks of each pod, for as many pods as fit one submission.
     pub groups: Vec<Vec<&'a Task>>,
 }
 
 /// The next submission. The reduce step is left for a later one unless this can run it after all tasks.
 pub(crate) fn work<'a>(name: String, left: Missing<'a>, division: Division<'a>, policy: &Policy) -> Work<'a> {
-    let Division { kind, pods, groups } = division;
+    let Division { kind, pods, provider, groups } = division;
     let pods = if groups.is_empty() { Pods::Reduce } else { pods };
     let has_all = kind == Kind::Workflow && groups.iter().map(Vec::len).sum::<usize>() == left.tasks.len();
     let mut reduce = left.reduce.filter(|_| pods == Pods::Reduce || has_all);
@@ -127,7 +128,7 @@ pub(crate) fn work<'a>(name: String, left: Missing<'a>, division: Division<'a>, 
     let reads_volume =
         groups.iter().flatten().flat_map(|task| task.item.inputs()).any(|input| input.in_volume().is_some());
     let awaits_inputs = kind == Kind::Workflow && policy.mode != Mode::Detach && !reads_volume;
-    Work { name, pods, groups, reduce, awaits_inputs, placement: left.placement }
+    Work { name, pods, provider, groups, reduce, awaits_inputs, placement: left.placement }
 }
 
 /// What a submission may still wait for, since its own command can have ended before it had uploaded everything.
@@ -135,6 +136,8 @@ pub(crate) fn awaited<'a>(results: &Results<'a>, submission: &Submission) -> Opt
     let tasks = |keys: &Vec<String>| Vec::from_iter(keys.iter().filter_map(|key| results.plan.task(key)));
     let groups = match &submission.members {
         _ if !submission.awaits_inputs || submission.stage != Lifecycle::Running => return None,
+        // Those of release 0.4.0 wait for scripts, which no later one writes.
+        Some(_) if submission.pods == Pods::Batches => return None,
         Some(members) => members.iter().map(tasks).collect(),
         None => vec![tasks(&submission.keys).into_iter().filter(|task| results.of(task).is_none()).collect()],
     };

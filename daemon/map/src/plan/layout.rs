@@ -2,14 +2,14 @@
 //!
 //! | Path | Contents |
 //! |---|---|
-//! | `inputs/HASH/PATH` | The inputs of a task that lie in one directory; or for the reduce step, its list or a result from another cluster |
+//! | `inputs/HASH/PATH` | The inputs of a task that lie in one directory; the worker's builds; or for the reduce step, its list or a result from another cluster |
 //! | `inputs/HASH/.complete-HASH` | Written once all files of an input directory are there |
 //! | `references/HASH/NAME` | A file or directory that all tasks read |
 //! | `includes/HASH/` | A working directory, with a link to each reference |
 //! | `tasks/KEY/output/` | What a task wrote |
 //! | `tasks/KEY/log,FACTS` | The end of its log. The name has its [facts](gaggle_worker::facts), so a listing shows them |
 //! | `tasks/KEY/done-WORKFLOW` | Its container's last act, if the command succeeded |
-//! | `batches/RECIPE/WORKFLOW/` | The keys of each part, pod or batch; the roster and the task list, or the batches' scripts; journals and logs |
+//! | `batches/RECIPE/WORKFLOW/` | The keys of each part, pod or batch; the roster, the task list, journals and logs |
 //! | `batches/RECIPE/parts` | What that recipe is [made of](super::parts) |
 //! | `origins/HASH.json` | Which input each result in one local directory is from |
 //! | `origins/HASH.memory` | The size that `--memory auto` has learnt for that directory |
@@ -38,8 +38,6 @@ pub(crate) const UNPACK: &str = "unpack.sh";
 pub(crate) const BATCHES: &str = "batches";
 pub(crate) const PARTS: &str = "parts";
 pub(crate) const KEYS: &str = "keys";
-pub(crate) const TASK_LIST: &str = "tasks";
-pub(crate) const SCRIPT: &str = ".sh";
 pub(crate) const ORIGINS: &str = "origins";
 pub(crate) const ENVIRONMENTS: &str = "environments";
 pub(crate) const RUNS: &str = "runs";
@@ -51,9 +49,9 @@ pub(crate) const OWN: [&str; 11] =
 /// The name of the reduce step's `{output}`.
 pub(crate) const REDUCED: &str = "reduced";
 
-/// What stands for a batch, or a part of a task list, where a pod of one task has that task's key. Also the name of a batch's files.
+/// What stands for a batch, or a part of a task list, where a pod of one task has that task's key.
 pub(crate) fn batch_key(index: usize) -> String {
-    format!("batch-{}", index + 1)
+    gaggle_worker::paths::files_of_batch(index)
 }
 
 /// The name of the workers' template, which is part of their pods' names.

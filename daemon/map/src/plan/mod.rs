@@ -39,6 +39,6 @@ pub(crate) use places::Placed;
 pub(crate) use results::{Delivery, Found, Results};
 pub(crate) use state::State;
 pub(crate) use stored::{Reduce, Seal, Stored, entry_of, file_of, files};
-pub(crate) use submission::{Kind, Lifecycle, Members, Placement, Pods, Submission, Work};
+pub(crate) use submission::{Kind, Lifecycle, Members, Placement, Pods, Provider, Submission, Work};
 pub(crate) use survey::{Entries, Survey};
 pub(crate) use tasks::{Plan, Task};

@@ -29,6 +29,15 @@ pub(crate) enum Pods {
     Reduce,
 }
 
+/// Who gives pods the worker's program.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Provider {
+    #[default]
+    Node,
+    /// It uploads the program to the volume: on Kubernetes, and where a node cannot run workers.
+    Client,
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Lifecycle {
     #[default]
@@ -45,6 +54,7 @@ pub(crate) type Members = Vec<Vec<String>>;
 pub(crate) struct Work<'a> {
     pub name: String,
     pub pods: Pods,
+    pub provider: Provider,
     /// The tasks of each pod, or of each part of the task list.
     pub groups: Vec<Vec<&'a Task>>,
     pub reduce: Option<Reduce>,

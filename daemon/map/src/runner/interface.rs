@@ -3,7 +3,7 @@
 use super::tracker::Followed;
 use crate::manifest::job::Profile;
 use crate::plan::decide::Division;
-use crate::plan::{History, Image, Plan, State, Submission, Task, Work};
+use crate::plan::{History, Image, Plan, Provider, State, Submission, Task, Work};
 use anyhow::Result;
 use async_trait::async_trait;
 use gaggle_base::capacity::NodeCapacity;
@@ -26,9 +26,9 @@ pub(crate) trait Runner {
         Ok(Vec::new())
     }
 
-    /// Whether tasks would go through a queue.
-    async fn has_queue(&self) -> Result<bool> {
-        Ok(false)
+    /// Where the nodes provide the worker's program, tasks go through a queue.
+    async fn provider(&self) -> Result<Provider> {
+        Ok(Provider::Client)
     }
 
     /// Whether the image of a submission is out of reach, and can be made again.

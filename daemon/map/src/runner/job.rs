@@ -6,16 +6,18 @@ use super::tracker::{Followed, Tracker, attempt_of, ending, index_of};
 use super::trial::{Trials, check_entrypoint};
 use super::{admission, entrypoint, zone};
 use crate::cluster::{Admission, Api, Helper, JOB_NAME, is_transient, reason, status};
+use crate::manifest::builds;
 use crate::manifest::job::{self, Profile, WORK};
 use crate::manifest::pod::{LABEL, RECIPE, SECRETS};
 use crate::plan::decide::Division;
-use crate::plan::{History, Image, Kind, Lifecycle, Plan, Pods, State, Submission, Task, Work};
+use crate::plan::{History, Image, Kind, Lifecycle, Plan, Pods, Provider, State, Submission, Task, Work};
 use crate::spec::Mode;
 use anyhow::{Context, Result, bail};
 use async_trait::async_trait;
 use gaggle_client_base::connection::JSON;
 use gaggle_client_base::text::printable;
 use gaggle_client_base::workflow::POLL;
+use gaggle_worker::BUILDS;
 use gaggle_workflow::record::Phase;
 use k8s_openapi::Resource;
 use k8s_openapi::api::batch::v1::Job;
@@ -114,6 +116,7 @@ impl Runner for Jobs<'_> {
     async fn check(&self, plan: &Plan, _: Option<&str>) -> Result<()> {
         let spec = self.api.spec;
         check_entrypoint(spec, plan)?;
+        builds::require(&BUILDS, &self.helper.machine().await?)?;
         let Admission::Refused(why) = admission::fit(self.helper, plan).await? else {
             zone::provide(self.api).await?;
             return self.helper.make_room().await;
@@ -149,7 +152,7 @@ impl Runner for Jobs<'_> {
         let room = self.room_for(tasks.len().div_ceil(size)).await?;
         let groups = tasks.chunks(size).take(room).map(<[_]>::to_vec).collect();
         let pods = if spec.policy.batch.is_some() { Pods::Batches } else { Pods::Tasks };
-        Ok(Division { kind: Kind::Job, pods, groups })
+        Ok(Division { kind: Kind::Job, pods, provider: Provider::Client, groups })
     }
 
     async fn submit(&self, plan: &Plan, work: &Work<'_>) -> Result<Submission> {

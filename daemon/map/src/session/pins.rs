@@ -4,6 +4,8 @@
 //! nothing is removed from a volume that has a Workflow without one. But a submission whose pin finds no room is not made.
 
 use crate::cluster::{is_full, unique_name};
+use crate::manifest::builds;
+use crate::plan::Provider;
 use crate::plan::layout::{BATCHES, INCLUDES, INPUTS, REFERENCES, TASKS};
 use crate::plan::retention::Pin;
 use crate::plan::{Plan, Task, Work};
@@ -39,6 +41,9 @@ fn of_work(plan: &Plan, work: &Work<'_>) -> Pin {
     let mut pin = of_results(plan, work.reduce.as_ref().map(|reduce| reduce.key.as_str()));
     plan.files.working_directories(work.reduce.is_some()).for_each(|(hash, _)| pin.add(None, INCLUDES, hash));
     plan.uploaded_references().for_each(|placed| pin.add(None, REFERENCES, &placed.hash));
+    if work.provider == Provider::Client {
+        pin.add(None, INPUTS, &builds::HASH);
+    }
     if let Some(reduce) = &work.reduce {
         (1..=work.placement.allow_fails)
             .for_each(|failed| pin.add(None, TASKS, &reduce_key(&reduce.key, failed)));

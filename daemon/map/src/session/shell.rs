@@ -54,7 +54,8 @@ async fn enter(api: Api<'_>, backend: Backend<'_>, mut gathered: Gathered<'_>, n
     let nodes = runner.nodes().await?;
     let memory = spec.resources.sizes_memory.then(|| Sizer::new(spec, &nodes, None).for_single(&task.key));
     let placement = Placement { memory, ..Placement::default() };
-    let work = Work { name: name.into(), groups: vec![vec![task]], placement, ..Work::default() };
+    let provider = runner.provider().await?;
+    let work = Work { name: name.into(), provider, groups: vec![vec![task]], placement, ..Work::default() };
     let volume = Volume { store, root: Location::root(&spec.volume) };
     let run = &Run { spec, plan, events, batches: Batches::new(&volume, &plan.recipe), volume };
     // It is left to expire.

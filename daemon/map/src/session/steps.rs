@@ -13,11 +13,10 @@ use super::supervisor::Supervisor;
 use super::upload::Upload;
 use crate::cluster::{reason, unique_name};
 use crate::event::{Activity, Event};
-use crate::manifest::{job, worker, workflow};
+use crate::manifest::{worker, workflow};
 use crate::output::{moving, notes, origins};
-use crate::plan::layout::TASK_LIST;
 use crate::plan::sizing::Sizer;
-use crate::plan::{History, Kind, Lifecycle, Pods, Submission, Task, Work, decide};
+use crate::plan::{History, Kind, Lifecycle, Pods, Provider, Submission, Task, Work, decide};
 use crate::report::record::Record;
 use crate::report::summary::{self, Summary};
 use crate::report::{moves, outdated};
@@ -29,6 +28,7 @@ use crate::spec::Mode;
 use anyhow::{Result, ensure};
 use futures::{TryFutureExt, future};
 use gaggle_client_base::failure::Usage;
+use gaggle_worker::paths::JOB_LIST;
 use k8s_openapi::ByteString;
 use k8s_openapi::jiff::Timestamp;
 use std::cell::{Cell, RefCell};
@@ -149,7 +149,7 @@ impl<'a> Session<'a> {
         let note = &notes::of_output(self.run, notes::MEMORY)?;
         let remembered = notes::read(self.run, note).await;
         let mut sizer = Sizer::new(self.run.spec, &self.runner.nodes().await?, remembered);
-        sizer.has_queue = self.runner.has_queue().await?;
+        sizer.has_queue = self.runner.provider().await? == Provider::Node;
         self.history.borrow_mut().sizer = Some(sizer);
         let flow = self.run_tasks().await?;
         let learnt = Sizer::learnt(&self.cache.results.borrow());
@@ -213,6 +213,12 @@ impl<'a> Session<'a> {
                 }
                 continue;
             }
+            ensure!(
+                !self.run.batches.lack_scripts(&submission).await?,
+                "{name} waits for inputs that only release 0.4.0 can send. Let the command that began it finish, or run \
+                 `{}` and repeat this one. Finished tasks are kept",
+                submission.stop_command
+            );
             let awaited = decide::awaited(&self.cache.results.borrow(), &submission);
             let rest = match awaited {
                 Some(work) => {
@@ -326,8 +332,8 @@ impl<'a> Session<'a> {
             batches.write_roster(&work.name, roster).await?;
         }
         if kind == Kind::Job && work.pods != Pods::Batches {
-            let list = batches.root.join(&work.name).join(TASK_LIST);
-            volume.store.write(&list, job::task_list(spec, plan, work)).await?;
+            let list = batches.root.join(&work.name).join(JOB_LIST);
+            volume.store.write(&list, worker::job_list(spec, plan, work)).await?;
         }
         self.other_files.record(work).await?;
         let rest = Upload::begin(self.run, self.pins, work).await?;

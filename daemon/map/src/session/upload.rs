@@ -4,10 +4,10 @@ use super::pace::Pace;
 use super::pins::Pins;
 use super::room::LONG_UPLOAD;
 use crate::event::{Activity, Event};
-use crate::manifest::{batch, script, worker};
-use crate::plan::layout::{INCLUDES, INPUTS, LIST, REFERENCES, SCRIPT, UNPACK};
+use crate::manifest::{builds, reduce, script, worker};
+use crate::plan::layout::{INCLUDES, INPUTS, LIST, REFERENCES, UNPACK};
 use crate::plan::window::Portion;
-use crate::plan::{Placed, Plan, Pods, Task, Work, digest};
+use crate::plan::{Placed, Plan, Provider, Task, Work, digest};
 use crate::run::Run;
 use crate::store::{Deferred, Location, Tree, Trees, Volume};
 use anyhow::{Context, Result, bail, ensure};
@@ -34,7 +34,7 @@ struct Signal<'a> {
     inputs: Range<usize>,
     /// Those of its inputs that one has.
     shared: Vec<usize>,
-    /// Set for a part of the task list, or the script of a batch. The marker of a directory is empty.
+    /// Set for a part of the task list. The marker of a directory is empty.
     tasks: Option<Vec<&'a Task>>,
 }
 
@@ -45,7 +45,7 @@ struct Inputs<'a> {
     signals: Vec<Signal<'a>>,
     /// For each pod, without their sizes.
     portions: Vec<Portion>,
-    /// The sizes of those that travel in the list or in scripts.
+    /// The sizes of those that travel in the list.
     packed: Vec<u64>,
     /// The index of each path.
     seen: HashMap<PathBuf, usize>,
@@ -60,10 +60,7 @@ impl<'a> Inputs<'a> {
             let dir = run.batches.root.join(&work.name);
             let present: HashSet<_> =
                 store.list(&dir, 2).await?.into_iter().map(|entry| entry.path).collect();
-            let name = |index, pod: &str| {
-                if work.pods == Pods::Queue { paths::part(index) } else { format!("{pod}{SCRIPT}") }
-            };
-            let named = (0..).zip(work.pods()).map(|(index, (pod, tasks))| (name(index, &pod), pod, tasks));
+            let named = (0..).zip(work.pods()).map(|(index, (pod, tasks))| (paths::part(index), pod, tasks));
             for (name, pod, tasks) in named.filter(|(name, ..)| !present.contains(name)) {
                 inputs.packed.extend(tasks.iter().filter_map(|task| Some(plan.packed_input(task)?.1.size)));
                 let unpacked = tasks.iter().filter(|task| plan.packed_input(task).is_none());
@@ -115,7 +112,6 @@ pub(crate) struct Upload<'a> {
     run: &'a Run<'a>,
     deferred: Deferred<'a>,
     signals: Vec<Signal<'a>>,
-    pods: Pods,
     pub progress: Rc<Progress>,
     pub pace: Rc<Pace<'a>>,
     has_files: bool,
@@ -163,11 +159,14 @@ impl<'a> Upload<'a> {
                 store.link(&top.join(name), &target).await?;
             }
         }
+        if work.provider == Provider::Client {
+            send_worker(run).await?;
+        }
         if let Some(reduce) = &work.reduce {
             let dir = root.join(INPUTS).join(&reduce.list);
-            store.write(&dir.join(LIST), script::result_patterns(reduce).into()).await?;
+            store.write(&dir.join(LIST), reduce::result_patterns(reduce).into()).await?;
             if reduce.packed().next().is_some() {
-                store.write(&dir.join(UNPACK), batch::unpacking(reduce)).await?;
+                store.write(&dir.join(UNPACK), reduce::unpacking(reduce)).await?;
             }
         }
         let signals =
@@ -181,7 +180,7 @@ impl<'a> Upload<'a> {
             }
         }
         signals.sort_by_key(|signal| signal.inputs.end);
-        Ok(Self { run, deferred, signals, pods: work.pods, progress, pace, has_files })
+        Ok(Self { run, deferred, signals, progress, pace, has_files })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -221,9 +220,7 @@ impl<'a> Upload<'a> {
             };
             let tasks = tasks.into_iter().map(|task| Ok((task, read_packed(plan, task)?)));
             let tasks = tasks.collect::<Result<Vec<_>>>()?;
-            if self.pods == Pods::Batches {
-                volume.store.write(&at, batch::script(spec, plan, &tasks)).await?;
-            } else if volume.store.list(&at, 0).await?.is_empty() {
+            if volume.store.list(&at, 0).await?.is_empty() {
                 // Another command may have written the part with other tasks, and leases name offsets in that one.
                 volume.store.write(&at, worker::part(spec, plan, &tasks)).await?;
             }
@@ -239,6 +236,20 @@ impl<'a> Upload<'a> {
         }
         Ok(())
     }
+}
+
+/// Leaves alone what pods may be copying.
+async fn send_worker(run: &Run<'_>) -> Result<()> {
+    let Volume { store, root } = &run.volume;
+    let inputs = root.join(INPUTS);
+    let is_lost = !store.unreadable(&inputs, &[&builds::HASH]).await?.is_empty();
+    for build in builds::available() {
+        let at = inputs.join(&*builds::HASH).join(build.machine);
+        if is_lost || store.list(&at, 0).await?.is_empty() {
+            store.write(&at, build.program.into()).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Sends again what these tasks read, where only nodes have it that are off. Their reads then go on.

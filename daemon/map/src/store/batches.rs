@@ -3,7 +3,7 @@
 use super::interface::{Location, Store};
 use super::volume::Volume;
 use crate::plan::layout::{BATCHES, JOURNAL, KEYS};
-use crate::plan::{Found, Members};
+use crate::plan::{Found, Lifecycle, Members, Pods, Submission};
 use anyhow::{Context, Result};
 use gaggle_base::listing::Entry;
 use gaggle_worker::{journal, paths};
@@ -51,6 +51,18 @@ impl<'a> Batches<'a> {
         let why = || format!("cannot read the tasks of {workflow}; to do without it, end that run");
         let text = String::from_utf8(bytes.with_context(why)?)?;
         Ok(text.lines().map(|line| line.split(' ').map(str::to_owned).collect()).collect())
+    }
+
+    /// Whether these are batches of release 0.4.0, some of which wait for the script that follows their inputs.
+    pub(crate) async fn lack_scripts(&self, submission: &Submission) -> Result<bool> {
+        if submission.pods != Pods::Batches
+            || !submission.awaits_inputs
+            || submission.stage != Lifecycle::Running
+        {
+            return Ok(false);
+        }
+        let files = self.store.list(&self.root.join(submission.name()), 1).await?;
+        Ok(files.iter().filter(|file| file.path.ends_with(".sh")).count() < submission.keys.len())
     }
 
     async fn journals(&self) -> Result<impl Iterator<Item = Entry>> {

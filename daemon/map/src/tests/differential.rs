@@ -1,9 +1,11 @@
 //! Command lines give the same result directly, in a pod, in a worker and in a batch. Otherwise the task fails with the
 //! cause, or is marked. The worker's own tests have more tasks that leave something behind.
 
-use super::sandbox::{BATCH, Ended, Image, Place, WORKERS, contents, install, run_in, write};
+use super::sandbox::{
+    BATCH, DRY_RUN, Ended, Image, JOB, Place, WITHOUT_WORKERS, WORKERS, contents, install, run_in, write,
+};
 use super::{plan_of, spec_of};
-use crate::plan::{Kind, Mark, Pods};
+use crate::plan::Mark;
 use std::fs::{self, File};
 use std::process::Command;
 
@@ -51,9 +53,13 @@ const LITTERING: [&str; 5] = [
     "set -C; cat {input} > new && cat new",
 ];
 
-/// The scripts of a task's own pod are the same in Workflows and Jobs, so each shell takes one kind.
+/// The kinds of a task's own pod differ only in how it starts and ends, so each shell takes one.
 fn own_pod(shell: &str) -> Place {
-    (if shell == "dash" { Kind::Job } else { Kind::Workflow }, Pods::Tasks)
+    match shell {
+        "dash" => JOB,
+        "bash" => DRY_RUN,
+        _ => WITHOUT_WORKERS,
+    }
 }
 
 /// The task's own pod comes first.
@@ -178,7 +184,7 @@ fn check_marks(shell: &'static str) {
         assert_eq!(ended[1].outcome, ended[0].outcome, "{line}: a worker differs from a new container");
         for Ended { place, outcome, facts } in ended {
             assert!(outcome.is_ok(), "{line} in {place:?}: {outcome:?}");
-            let expected = expected.filter(|mark| *mark != Mark::FoundFiles || place.1 == Pods::Batches);
+            let expected = expected.filter(|mark| *mark != Mark::FoundFiles || place == BATCH);
             for mark in [Mark::WroteErrors, Mark::Silent, Mark::FoundFiles, Mark::NoLog] {
                 assert_eq!(
                     facts.as_ref().unwrap().has(mark),

@@ -9,6 +9,7 @@ mod model;
 mod pinned;
 mod pipes;
 mod planning;
+mod pods;
 mod sandbox;
 mod shells;
 
@@ -96,5 +97,5 @@ fn work(plan: &Plan, pods: Pods) -> Work<'_> {
         Pods::Reduce => Vec::new(),
     };
     let reduce = crate::plan::Results::new(plan).reduce("w").filter(|_| pods == Pods::Reduce);
-    Work { name: "name".into(), pods, groups, reduce, awaits_inputs: false, placement: Default::default() }
+    Work { name: "name".into(), pods, groups, reduce, ..Work::default() }
 }

@@ -6,8 +6,8 @@ use super::{plan, work};
 use crate::manifest::job::{self, Claim, Profile, User};
 use crate::manifest::limits::Limits;
 use crate::manifest::workflow::Workflow;
-use crate::manifest::{batch, pod, script};
-use crate::plan::{Pods, Results, Stored, Work, digest};
+use crate::manifest::{builds, pod, reduce, worker};
+use crate::plan::{Pods, Provider, Results, Stored, Work};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -43,17 +43,22 @@ fn made(line: &str) -> BTreeMap<&'static str, Value> {
     made.insert("task keys", keys.collect());
     let portable = results.portable_key(None);
     made.insert("other keys", json!([plan.recipe, reduce.key, reduce.list, portable, packed.as_input()]));
-    made.insert("workflow", workflow(&Work { reduce: results.reduce(""), ..work(plan, Pods::Tasks) }));
+    let provider = if spec.resources.gpus == 0 { Provider::Node } else { Provider::Client };
+    made.insert(
+        "workflow",
+        workflow(&Work { reduce: results.reduce(""), provider, ..work(plan, Pods::Tasks) }),
+    );
     made.insert("queue workflow", workflow(&work(plan, Pods::Queue)));
     made.insert("trial", json!(pod::trial(spec, "name")));
-    made.insert("task list", text(job::task_list(spec, plan, &work(plan, Pods::Tasks))));
+    made.insert("task list", text(worker::job_list(spec, plan, &work(plan, Pods::Tasks))));
     reduce.elsewhere.insert(packed.key.clone(), packed.into());
-    made.insert("result list", script::result_patterns(&reduce).into());
-    made.insert("unpack script", text(batch::unpacking(&reduce)));
+    made.insert("result list", reduce::result_patterns(&reduce).into());
+    made.insert("unpack script", text(reduce::unpacking(&reduce)));
     let reducing = Work { reduce: Some(reduce), ..work(plan, Pods::Reduce) };
-    made.insert("reduce line", text(job::task_list(spec, plan, &reducing)));
+    made.insert("reduce line", text(worker::job_list(spec, plan, &reducing)));
     let tasks = plan.tasks.iter().map(|task| (task, plan.packed_input(task).map(|_| b"1".into())));
-    made.insert("batch script", digest([batch::script(spec, plan, &tasks.collect::<Vec<_>>())]).into());
+    let tasks = tasks.collect::<Vec<_>>();
+    made.insert("batch list", text(worker::part(spec, plan, &tasks)));
     let profile = match spec.resources.gpus {
         0 => Profile { image: "i".into(), user: User::Any, ..Profile::default() },
         _ => Profile {
@@ -80,6 +85,13 @@ fn made(line: &str) -> BTreeMap<&'static str, Value> {
     let helper = job::helper_pod(spec, &profile, Some("node"));
     made.insert("helper pod", json!(job::bare(helper, "name")));
     made.insert("scout", json!(job::scout_pod(spec, &profile)));
+    // These depend on the compiler and its targets.
+    let architectures =
+        json!(Vec::from_iter(builds::available().map(|build| build.architecture))).to_string();
+    for it in made.values_mut() {
+        let text = it.to_string().replace(&*builds::HASH, "BUILDS").replace(&architectures, r#"["BUILT"]"#);
+        *it = text.parse().unwrap();
+    }
     made
 }
 

@@ -1,12 +1,12 @@
 //! From a command line to keys and to manifests.
 
 use super::{plan, work};
-use crate::manifest::batch;
 use crate::manifest::job::{self, Profile, SINGLE_NODE};
-use crate::manifest::script::result_patterns;
+use crate::manifest::reduce::result_patterns;
+use crate::manifest::supervisor;
 use crate::manifest::workflow::{self, Workflow};
 use crate::plan::links::hollow;
-use crate::plan::{Pods, Results, Stored, Work, division, repeated};
+use crate::plan::{Pods, Results, Step, Stored, Work, division, repeated};
 use crate::runner::workflow::status;
 use clap::Parser;
 use gaggle_base::listing::{Entry, Kind};
@@ -147,7 +147,8 @@ fn the_working_directory_is_not_cleaned_beside_a_writable_mount() {
 
     let cleans = |mount: &str| {
         let (spec, plan) = plan(&line(mount)).unwrap();
-        String::from_utf8(batch::script(&spec, &plan, &[])).unwrap().contains("{ gaggle_tidy; }")
+        let settings = supervisor::settings(&spec, &plan, Step::Map);
+        settings.cleans_workdir && !settings.has_includes
     };
     assert!(cleans("/a"));
     // Like ".", this path stands for its contents: only the log directory, which is left out.

@@ -1,19 +1,19 @@
 //! Runs pods from their manifests, in the containers with which the worker is tested.
 
 #[path = "../../../worker/tests/rig/mod.rs"]
-#[expect(dead_code, reason = "the worker's tests use the rest")]
 mod rig;
 
-pub(super) use rig::{Image, install, write};
+pub(super) use rig::{Image, Node, Pod, install, write};
 
 use super::work;
 use crate::manifest::job::{self, Profile};
 use crate::manifest::pod::{DATA, SECRETS};
-use crate::manifest::script::{reference_links, result_patterns};
+use crate::manifest::reduce::result_patterns;
+use crate::manifest::script::reference_links;
 use crate::manifest::workflow::Workflow;
-use crate::manifest::{batch, variables, worker};
+use crate::manifest::{builds, variables, worker};
 use crate::plan::layout::{LIST, LOG};
-use crate::plan::{Kind, Plan, Pods};
+use crate::plan::{Kind, Plan, Pods, Provider, Work};
 use crate::spec::Spec;
 use gaggle_base::platform::to_path;
 use gaggle_client_base::volume::{Local, below, walk};
@@ -21,19 +21,21 @@ use gaggle_worker::facts::Facts;
 use gaggle_worker::journal::{self, End};
 use gaggle_worker::paths;
 use k8s_openapi::api::core::v1::{Container, VolumeMount};
-use rig::{Exit, Mount, Node, Pod, Queue};
+use rig::{Exit, Mount, Queue};
 use serde_json::json;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 /// What runs a task.
-pub(super) type Place = (Kind, Pods);
+pub(super) type Place = (Kind, Pods, Provider);
 
-pub(super) const WORKERS: Place = (Kind::Workflow, Pods::Queue);
-pub(super) const BATCH: Place = (Kind::Job, Pods::Batches);
-pub(super) const EVERY_PLACE: [Place; 4] =
-    [(Kind::Workflow, Pods::Tasks), WORKERS, (Kind::Job, Pods::Tasks), BATCH];
+pub(super) const WORKERS: Place = (Kind::Workflow, Pods::Queue, Provider::Node);
+pub(super) const BATCH: Place = (Kind::Job, Pods::Batches, Provider::Client);
+pub(super) const JOB: Place = (Kind::Job, Pods::Tasks, Provider::Client);
+pub(super) const DRY_RUN: Place = (Kind::Workflow, Pods::Tasks, Provider::Node);
+pub(super) const WITHOUT_WORKERS: Place = (Kind::Workflow, Pods::Tasks, Provider::Client);
+pub(super) const EVERY_PLACE: [Place; 5] = [DRY_RUN, WITHOUT_WORKERS, WORKERS, JOB, BATCH];
 
 /// Each file of the result as `NAME=CONTENT`, or what the failure says.
 pub(super) type Outcome = Result<String, String>;
@@ -47,7 +49,7 @@ pub(super) struct Ended {
 }
 
 /// The first pod's container, with Argo's tags replaced.
-fn container(spec: &Spec, plan: &Plan, kind: Kind, pods: Pods) -> Container {
+fn container(spec: &Spec, plan: &Plan, (kind, pods, provider): Place) -> Container {
     if kind == Kind::Job {
         return job::task_pod(spec, plan, &Profile::default(), "name", pods)
             .spec
@@ -55,7 +57,7 @@ fn container(spec: &Spec, plan: &Plan, kind: Kind, pods: Pods) -> Container {
             .containers
             .remove(0);
     }
-    let workflow = Workflow::new(spec, plan, &work(plan, pods)).to_json();
+    let workflow = Workflow::new(spec, plan, &Work { provider, ..work(plan, pods) }).to_json();
     let templates = &workflow["spec"]["templates"];
     let mut text = templates[1]["container"].to_string().replace("{{workflow.name}}", "name");
     for (name, value) in templates[0]["steps"][0][0]["withItems"][0].as_object().into_iter().flatten() {
@@ -90,8 +92,7 @@ fn upload(volume: &Path, spec: &Spec, plan: &Plan, pods: Pods) {
     }
     let directory = submission(volume, plan);
     write(&directory.join(paths::part(0)), worker::part(spec, plan, &tasks));
-    write(&directory.join("tasks"), job::task_list(spec, plan, &work(plan, Pods::Tasks)));
-    write(&directory.join("batch-1.sh"), batch::script(spec, plan, &tasks));
+    write(&directory.join(paths::JOB_LIST), worker::job_list(spec, plan, &work(plan, Pods::Tasks)));
 }
 
 fn submission(volume: &Path, plan: &Plan) -> PathBuf {
@@ -99,7 +100,8 @@ fn submission(volume: &Path, plan: &Plan) -> PathBuf {
 }
 
 /// The run's volume and Secret are in the node's directory, by their names.
-fn pod(node: &Node, spec: &Spec, container: Container) -> Pod {
+fn pod(node: &Node, spec: &Spec, plan: &Plan, place: Place) -> Pod {
+    let container = container(spec, plan, place);
     if let Some(script) = variables::script(&spec.program) {
         write(&node.at(SECRETS).join(variables::KEY), script);
     }
@@ -115,17 +117,27 @@ fn pod(node: &Node, spec: &Spec, container: Container) -> Pod {
     let given =
         container.env.into_iter().flatten().filter_map(|variable| Some((variable.name, variable.value?)));
     let fields = [("JOB_COMPLETION_INDEX", "0"), ("GAGGLE_POD", "pod"), ("GAGGLE_NODE", "pc1")];
-    Pod {
+    let pod = Pod {
         words: words.map(|word| word.replace("$$", "$")).collect(),
         variables: given.chain(fields.map(|(name, value)| (name.into(), value.into()))).collect(),
         directory: container.working_dir,
         mounts: container.volume_mounts.unwrap().into_iter().map(mount).collect(),
+    };
+    if place == WORKERS {
+        return pod;
     }
+    if place.2 == Provider::Node {
+        return node.with_program(&pod);
+    }
+    for build in builds::available() {
+        write(&node.at(DATA).join("inputs").join(&*builds::HASH).join(build.machine), build.program);
+    }
+    pod
 }
 
 /// What the pod has said, if it has failed.
-fn failure(Exit { code, stderr, .. }: Exit) -> Option<String> {
-    (code != 0).then(|| format!("{stderr} (exit code {code})"))
+fn failure(Exit { code, stdout, stderr }: Exit) -> Option<String> {
+    (code != 0).then(|| format!("{stdout}{stderr} (exit code {code})"))
 }
 
 /// As in an [`Outcome`].
@@ -137,16 +149,22 @@ pub(super) fn contents(directory: &Path) -> String {
     Vec::from_iter(files.collect::<std::collections::BTreeSet<_>>()).join(" ")
 }
 
-fn run(image: Image, spec: &Spec, plan: &Plan, place @ (kind, pods): Place) -> Ended {
+/// A node whose volume has all that the first pod needs, and that pod.
+pub(super) fn prepare(image: Image, spec: &Spec, plan: &Plan, place: Place) -> (Node, Pod) {
     let node = Node::new(image);
+    upload(&node.at(DATA), spec, plan, place.1);
+    let pod = pod(&node, spec, plan, place);
+    (node, pod)
+}
+
+fn run(image: Image, spec: &Spec, plan: &Plan, place @ (_, pods, _): Place) -> Ended {
+    let (node, pod) = prepare(image, spec, plan, place);
     let volume = &node.at(DATA);
-    upload(volume, spec, plan, pods);
-    let pod = pod(&node, spec, container(spec, plan, kind, pods));
     let (exit, writer) = if pods == Pods::Queue {
         let mut queue = Queue::new(&fs::read(submission(volume, plan).join(paths::part(0))).unwrap());
         (node.run_workers(&pod, &mut queue, Queue::answer).pop().unwrap(), paths::files_of("pc1", 0))
     } else {
-        (node.run(&pod), "batch-1".into())
+        (node.run(&pod), paths::files_of_batch(0))
     };
     let failure = failure(exit);
     let task = &plan.tasks[0];
@@ -193,7 +211,7 @@ pub(super) fn reduce(image: Image, spec: &Spec, plan: &Plan, suffixes: &[&str]) 
     let work = work(plan, Pods::Reduce);
     let reduce = work.reduce.as_ref().unwrap();
     write(&volume.join("inputs").join(&reduce.list).join(LIST), result_patterns(reduce));
-    write(&submission(volume, plan).join("tasks"), job::task_list(spec, plan, &work));
-    let exit = node.run(&pod(&node, spec, container(spec, plan, Kind::Job, Pods::Reduce)));
+    write(&submission(volume, plan).join(paths::JOB_LIST), worker::job_list(spec, plan, &work));
+    let exit = node.run(&pod(&node, spec, plan, (Kind::Job, Pods::Reduce, Provider::Client)));
     failure(exit).map_or_else(|| Ok(contents(&output(&reduce.key))), Err)
 }

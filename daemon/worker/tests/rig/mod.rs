@@ -84,6 +84,16 @@ impl Node {
         self.wait(self.start(pod))
     }
 
+    /// The pod with what a node gives it.
+    pub(crate) fn with_program(&self, pod: &Pod) -> Pod {
+        let given = self.at("given");
+        write(&given.join(paths::PROGRAM), PROGRAM);
+        fs::set_permissions(given.join(paths::PROGRAM), PermissionsExt::from_mode(0o755)).unwrap();
+        let mut pod = pod.clone();
+        pod.mounts.push(Mount { source: given, target: paths::NODE.into(), is_writable: false });
+        pod
+    }
+
     /// Starts one worker after another, until the queue is empty or one has failed. The connection is closed where `answer`
     /// gives `None`.
     pub(crate) fn run_workers(
@@ -92,12 +102,8 @@ impl Node {
         queue: &mut Queue,
         mut answer: impl FnMut(&mut Queue, &Ask) -> Option<Reply> + Send,
     ) -> Vec<Exit> {
-        let given = self.at("given");
-        write(&given.join(paths::PROGRAM), PROGRAM);
-        fs::set_permissions(given.join(paths::PROGRAM), PermissionsExt::from_mode(0o755)).unwrap();
-        let mut pod = pod.clone();
-        pod.mounts.push(Mount { source: given.clone(), target: paths::NODE.into(), is_writable: false });
-        let sockets = [paths::QUEUE_SOCKET, paths::CHANGES_SOCKET].map(|name| given.join(name));
+        let pod = self.with_program(pod);
+        let sockets = [paths::QUEUE_SOCKET, paths::CHANGES_SOCKET].map(|name| self.at("given").join(name));
         let mut exits: Vec<Exit> = Vec::new();
         while !queue.is_done() && exits.last().is_none_or(|exit| exit.code == 0) {
             assert!(exits.len() < 10, "the workers make no progress: {exits:?}");
@@ -198,7 +204,7 @@ fn serve<Q: Wire, A: Wire>(
 pub(crate) fn install(shell: &str, bin: &Path) -> &'static str {
     fs::create_dir_all(bin).unwrap();
     let applets = "sh base64 cat chmod cp cut dd echo find grep gzip head ln ls mkdir mktemp mv rm sed seq sleep sort sync \
-                   tail tar tee tr true uniq wc xargs yes";
+                   tail tar tee tr true uname uniq wc xargs yes";
     for name in applets.split(' ').take(if shell == "busybox" { usize::MAX } else { 1 }) {
         symlink(which(shell), bin.join(name)).unwrap();
     }

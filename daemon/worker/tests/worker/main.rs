@@ -16,7 +16,7 @@ mod tasks;
 use gaggle_worker::journal::{self, End, Record};
 use gaggle_worker::list::Task;
 use gaggle_worker::protocol::{Ask, Reply};
-use gaggle_worker::settings::Settings;
+use gaggle_worker::settings::{Role, Settings};
 use gaggle_worker::wire::Wire;
 use gaggle_worker::{facts, paths};
 use rig::{Exit, Image, Mount, Node, Pod, Queue, write};
@@ -59,6 +59,7 @@ impl Run {
         let pod = Pod {
             words: vec![
                 format!("{}/{}", paths::NODE, paths::PROGRAM),
+                Role::Queue.word().into(),
                 String::from_utf8(self.settings.encode()).unwrap(),
             ],
             variables: variables.map(|(name, value)| (name.into(), value.into())).into(),

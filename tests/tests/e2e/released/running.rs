@@ -143,6 +143,16 @@ ok $program map --image ana:1 --on kubernetes.io/hostname=$other -o out --param 
 is for-$other out/n-1
 "#;
 
+/// The command of the released `$program` is killed while its batches run.
+const BATCHES_BEGUN: &str = r#"
+words=(map --image busybox --cpu 100m --batch 1 --parallel 1 -o out --param n=1,2 -- sh -c 'sleep 100; echo {n}')
+script() { gaggle volume ls -R gaggle-map:batches | grep -o '[^ ]*/batch-2\.sh$'; }
+$program "${words[@]}" & old=$!; soon script; kill -KILL $old
+ok gaggle "${words[@]:0:1}" --detach "${words[@]:1}"; says 'is still at work'
+gaggle volume rm gaggle-map:batches/$(script)
+exits 1 gaggle "${words[@]}"; says 'waits for inputs that only release 0.4.0 can send' 'gaggle workflow terminate map-'
+"#;
+
 #[test]
 fn full_a_run_has_its_own_build_on_nodes_of_both_releases() -> Result<()> {
     let released = released_binary()?;
@@ -153,7 +163,9 @@ fn full_a_run_has_its_own_build_on_nodes_of_both_releases() -> Result<()> {
         bench.assembled(&[1, 2])?;
         let on_old = format!("program='{}' other=d2{BUILT_HERE}", released.display());
         crate::commands::script(old, "builds", &on_old)?;
-        crate::commands::script(new, "builds", &format!("program=gaggle other=d1{BUILT_HERE}")).map(drop)
+        crate::commands::script(new, "builds", &format!("program=gaggle other=d1{BUILT_HERE}"))?;
+        crate::commands::script(new, "batches", &format!("program='{}'{BATCHES_BEGUN}", released.display()))
+            .map(drop)
     });
     Ok(())
 }

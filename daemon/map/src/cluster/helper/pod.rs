@@ -223,6 +223,11 @@ impl<'a> Helper<'a> {
         }
     }
 
+    /// What `uname -m` prints on its node.
+    pub(crate) async fn machine(&self) -> Result<String> {
+        Ok(printable(String::from_utf8_lossy(&self.ask(&Request::new("uname -m")).await?).trim()))
+    }
+
     /// The whole answer to a request that can be repeated.
     pub(crate) async fn ask(&self, request: &Request) -> Result<Vec<u8>> {
         let answered = self.with_shell(async |shell| {

@@ -12,7 +12,7 @@ umask 0
 export LC_ALL=C
 
 prepare() {
-    for tool in cat chmod dd find head ln mkdir mv readlink rm sha256sum sleep stat sync tail touch; do
+    for tool in cat chmod cp dd find ln mkdir mv readlink rm sha256sum sleep stat touch uname; do
         command -v $tool > /dev/null || missing="$missing $tool"
     done
     [ -z "$missing" ] || ! echo "the image lacks:$missing" >&2 || return

@@ -6,10 +6,11 @@ use super::preflight::Preflight;
 use super::{image, status, stopping};
 use crate::cluster::{Api, names, reason};
 use crate::event::Event;
+use crate::manifest::builds::{self, MissingBuild};
 use crate::manifest::workflow::{self, Workflow};
 use crate::plan::decide::Division;
 use crate::plan::division;
-use crate::plan::{History, Image, Kind, Plan, Pods, State, Submission, Task, Work};
+use crate::plan::{History, Image, Kind, Plan, Pods, Provider, State, Submission, Task, Work};
 use crate::runner::follow::Follower;
 use crate::runner::interface::Runner;
 use crate::runner::tracker::Followed;
@@ -135,13 +136,14 @@ impl Runner for Workflows<'_> {
     }
 
     /// A leader of release 0.4.0 has no queues, and any node may become the leader.
-    async fn has_queue(&self) -> Result<bool> {
+    async fn provider(&self) -> Result<Provider> {
         let nodes = self.api.nodes_with(format!("{NODE_LABEL}=true")).await?.unwrap_or_default();
-        let can_all = nodes.iter().all(|node| node.selected || !node.ready);
-        if !can_all {
-            self.api.events.send(Event::Hint(NO_WORKERS));
+        if nodes.iter().all(|node| node.selected || !node.ready) {
+            return Ok(Provider::Node);
         }
-        Ok(can_all)
+        ensure!(builds::available().next().is_some(), MissingBuild::Any);
+        self.api.events.send(Event::Hint(NO_WORKERS));
+        Ok(Provider::Client)
     }
 
     async fn lacks_image(&self, Submission { image, .. }: &Submission) -> Result<bool> {
@@ -196,16 +198,14 @@ impl Runner for Workflows<'_> {
 
     async fn divide<'a>(&self, plan: &Plan, tasks: &[&'a Task]) -> Result<Division<'a>> {
         self.api.require_quorum().await?;
-        if !tasks.is_empty() && self.has_queue().await? {
-            return Ok(Division {
-                kind: Kind::Workflow,
-                pods: Pods::Queue,
-                groups: division::parts(plan, tasks),
-            });
+        let provider = self.provider().await?;
+        if provider == Provider::Node {
+            let groups = division::parts(plan, tasks);
+            return Ok(Division { kind: Kind::Workflow, pods: Pods::Queue, provider, groups });
         }
         let mut groups: Vec<_> = tasks.iter().map(|task| vec![*task]).collect();
         groups.truncate(workflow::capacity(plan, &groups));
-        Ok(Division { kind: Kind::Workflow, pods: Pods::Tasks, groups })
+        Ok(Division { kind: Kind::Workflow, pods: Pods::Tasks, provider, groups })
     }
 
     async fn submit(&self, plan: &Plan, work: &Work<'_>) -> Result<Submission> {

@@ -1,11 +1,11 @@
 //! The store, the runner and the namespace of one command.
 
 use super::pods::{Cluster, Command, Node, Pod, Submitted};
-use crate::manifest::script;
+use crate::manifest::{builds, script};
 use crate::plan::decide::Division;
 use crate::plan::layout::batch_key;
 use crate::plan::{
-    History, Identity, Image, Kind, Lifecycle, Plan, Pods, State, Submission, Task, Work, digest,
+    History, Identity, Image, Kind, Lifecycle, Plan, Pods, Provider, State, Submission, Task, Work, digest,
 };
 use crate::runner::interface::{Namespace, Runner};
 use crate::runner::tracker::{Followed, INDEX};
@@ -173,7 +173,12 @@ impl Store for Client<'_> {
     }
 
     async fn write(&self, at: &Location, content: Vec<u8>) -> Result<()> {
-        self.put(name(at), Node::File(String::from_utf8(content)?)).await
+        let is_program = builds::available().any(|build| build.program == content);
+        self.put(
+            name(at),
+            Node::File(if is_program { "program".into() } else { String::from_utf8(content)? }),
+        )
+        .await
     }
 
     async fn link(&self, at: &Location, target: &[u8]) -> Result<()> {
@@ -263,7 +268,8 @@ impl Runner for Client<'_> {
             (Some(_), Kind::Workflow) => Pods::Queue,
             (Some(_), Kind::Job) => Pods::Batches,
         };
-        Ok(Division { kind, pods, groups })
+        let provider = if pods == Pods::Queue { Provider::Node } else { Provider::Client };
+        Ok(Division { kind, pods, provider, groups })
     }
 
     async fn submit(&self, plan: &Plan, work: &Work<'_>) -> Result<Submission> {

@@ -155,7 +155,7 @@ impl Cluster {
         };
         let has_journal = submission.pods.have_journals() && !pod.commands[0].is_reduce;
         let batch = has_journal.then(|| format!("{directory}/{writer}"));
-        let file = if is_queue { paths::part(at as u32) } else { format!("{}.sh", pod.key) };
+        let file = paths::part(at as u32);
         let script = batch.as_ref().map(|_| self.read(&format!("{directory}/{file}")));
         let command = &pod.commands[0];
         let in_place = self.read_in_place(submission.name(), &command.input);

@@ -69,7 +69,7 @@ ok map -o out --param n=1 -- sh -c 'id -u; : {n}'; is 0 out/n-1; never_says Warn
 kubectl label namespace $space pod-security.kubernetes.io/enforce=restricted
 ok map -o out --param n=2 -- sh -c 'id -u; : {n}'; is 1000 out/n-2; says 'run as user 1000'
 mkdir -p gnu/bin; cp "$(command -v bash)" gnu/bin/sh; head -c 1000000 /dev/urandom > f
-for tool in cat chmod dd find head ln mkdir mv readlink rm sha256sum sleep stat sync tail touch; do cp /bin/$tool gnu/bin; done
+for tool in cat chmod cp dd find ln mkdir mv readlink rm sha256sum sleep stat touch uname; do cp /bin/$tool gnu/bin; done
 cp --parents $(ldd gnu/bin/* | grep -o '[[:space:]]/[^ ]*' | sort -u) gnu
 image=gnu:1; build() { tar -C gnu -c --mode=a+rX "$@" . | docker import -c 'USER 7' - $image; push $image; }
 build --exclude find --exclude stat; exits 1 map -o out f -- cat {input}; says 'the image lacks: find stat'; build
