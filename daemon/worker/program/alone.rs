@@ -103,7 +103,9 @@ fn listed(index: usize) -> io::Result<Task> {
 fn run(settings: Settings, task: &Task, durability: Durability) -> io::Result<()> {
     let children = crate::catch_signals(|| {})?;
     // A webhook may have given the pod's containers one process namespace.
-    sys::adopt_orphans()?;
+    if process::id() != 1 {
+        sys::adopt_orphans()?;
+    }
     let directory = Workdir::prepare(&settings)?.path;
     let timeout = settings.timeout_seconds.unwrap_or_default();
     let mut runner = Runner::new(settings, &directory, children)?;
