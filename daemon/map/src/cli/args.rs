@@ -40,7 +40,7 @@ pub struct MapArgs {
     /// The command and its arguments, after --
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<String>,
-    /// The image; it must contain sh, rm and mkdir, and for --batch on Kubernetes also base64, cp, cut, head, ln, sleep and tail
+    /// The image that has the software. On Kubernetes it needs sh and coreutils, or busybox
     #[arg(long, value_name = "NAME")]
     image: Option<String>,
     /// Install the packages of a requirements.txt or environment.yml, once, and with --image on top of that. Without

@@ -131,7 +131,7 @@ impl Plan {
         inputs.any(|input| input.in_volume().is_some() || input.is_local() && self.reads_in_place())
     }
 
-    /// A task's only input, if it travels in the task list, or in the script of a batch. That would drop an executable bit.
+    /// A task's only input, if it travels in the task list. That would drop an executable bit.
     pub(crate) fn packed_input<'a>(&'a self, task: &'a Task) -> Option<(&'a Path, &'a Version)> {
         let source = self.uploads(task).next().filter(|_| task.item.further.is_empty())?.source;
         let version = self.files.versions.get(source)?;

@@ -45,7 +45,7 @@ as_robot() { curl --silent --http1.1 --noproxy '*' --cacert $state/ca.crt --oaut
 release() { kill $holder; kubectl delete --raw $flow/flowschemas/jail; }
 
 mkdir -p slc/{bin,usr/bin} $state/d1/hosts/$address:5001; cp "$(command -v bash)" slc/bin/sh
-for tool in base64 cat chmod cp cut date dd echo env find head id ln mkdir mv readlink rm sha256sum sleep stat sync tail tee touch wc; do cp /bin/$tool slc/bin; done
+for tool in base64 cat chmod cp cut date dd echo env find head id ln mkdir mv readlink rm sha256sum sleep stat sync tail tee touch uname wc; do cp /bin/$tool slc/bin; done
 [ -z "$old_tools" ] || cp "$old_tools"/* slc/bin
 cp --parents $(ldd slc/bin/* | grep -o '[[:space:]]/[^ ]*' | sort -u) slc; [ "$old_tools" ] || cp $old_dd slc/usr/bin/dd
 tar -C slc -c --mode=a+rX . | docker import -c 'USER cmsusr' -c 'ENTRYPOINT ["env", "A=set"]' - slc:6; push slc:6
