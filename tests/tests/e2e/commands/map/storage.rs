@@ -31,10 +31,12 @@ edit=second; ok sum -o serial --parallel 1; says '40 done'; cat serial/* | diff 
 # Only the inputs of the last few tasks are sure to be there: the earlier ones may have made room for them.
 cached() { gaggle volume results -o json | python3 -c 'import json, sys; print(json.load(sys.stdin)["cached"]["bytes"] >> 20)'; }
 gaggle volume create other; before=$(cached); [ $before -ge 40 ]
-# With 65% of the room taken, 30 MiB of inputs are still above the 80% at which they go. The room depends on the nodes' other files.
-room=$(kubectl get --raw /gaggle/v1/storage | python3 -c 'import json, sys; print(json.load(sys.stdin)["fullness"]["bytes"]["limit"] >> 20)')
-for n in $(seq $((room * 65 / 1000 + 1))); do head -c 10M /dev/urandom > new; soon gaggle volume put new other:$n; done
-is_evicted() { [ $(cached) -lt 30 ]; }; soon is_evicted
+# Inputs go at 80% of the room. That changes with the nodes' other files, so files are added for as long as there is room.
+gauge() { kubectl get --raw /gaggle/v1/storage | python3 -c "import json, sys; print(eval('$1', json.load(sys.stdin)['fullness']['bytes']))"; }
+add() { head -c 10M /dev/urandom > new; soon gaggle volume put new other:$((added += 1)); }
+for n in $(seq $(($(gauge 'limit >> 20') * 65 / 1000 + 1))); do add; done
+is_evicted() { [ $(cached) -lt 30 ]; }; is_relieved() { is_evicted || [ $(gauge '100 * used // limit') -lt 80 ]; }
+soon is_relieved; until is_evicted; do [ $added -lt 30 ]; add; soon is_relieved; done
 edit=first; ok sum -o again; says '40 up to date'
 "#;
 
