@@ -145,12 +145,12 @@ is for-$other out/n-1
 
 /// The command of the released `$program` is killed while its batches run.
 const BATCHES_BEGUN: &str = r#"
-words=(map --image busybox --cpu 100m --batch 1 --parallel 1 -o out --param n=1,2 -- sh -c 'sleep 100; echo {n}')
+given=(map --image busybox --cpu 100m --batch 1 --parallel 1 -o out --param n=1,2 -- sh -c 'sleep 100; echo {n}')
 script() { gaggle volume ls -R gaggle-map:batches | grep -o '[^ ]*/batch-2\.sh$'; }
-$program "${words[@]}" & old=$!; soon script; kill -KILL $old
-ok gaggle "${words[@]:0:1}" --detach "${words[@]:1}"; says 'is still at work'
+$program "${given[@]}" & old=$!; soon script; kill -KILL $old
+ok gaggle "${given[@]:0:1}" --detach "${given[@]:1}"; says 'is still at work'
 gaggle volume rm gaggle-map:batches/$(script)
-exits 1 gaggle "${words[@]}"; says 'waits for inputs that only release 0.4.0 can send' 'gaggle workflow terminate map-'
+exits 1 gaggle "${given[@]}"; says 'waits for inputs that only release 0.4.0 can send' 'gaggle workflow terminate map-'
 "#;
 
 #[test]
