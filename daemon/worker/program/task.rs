@@ -16,10 +16,10 @@ use crate::sys::Signals;
 use crate::tree::{self, path_of};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs::{self, DirEntry, File};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use std::{env, io};
 
 /// After a longer task a new container costs little, and it clears what no check sees.
@@ -110,7 +110,7 @@ impl Runner {
             return Ok(Err(Cause::Exit(1)));
         }
         inputs::provide(task)?;
-        let had = if task.prints_result { visible_names(&self.directory) } else { BTreeSet::new() };
+        let had = if task.prints_result { versions(&self.directory) } else { BTreeSet::new() };
         let observed = self.execute(attempt, is_cancelled)?;
         attempt.peak_bytes = observed.peak_bytes;
         attempt.marks.extend(observed.wrote_errors.then_some(Mark::WroteErrors));
@@ -168,12 +168,12 @@ impl Runner {
     }
 
     /// For a command that has succeeded. `had` is what its working directory had before.
-    fn check_output(&self, attempt: &mut Attempt, had: &BTreeSet<OsString>) -> Option<Cause> {
+    fn check_output(&self, attempt: &mut Attempt, had: &BTreeSet<Dated>) -> Option<Cause> {
         let output = path_of(&attempt.task.output);
         let Ok(metadata) = output.metadata() else {
             // The result's name may have a suffix.
             let parent = output.parent()?;
-            let has_result = visible_names(parent).iter().any(|name| parent.join(name).exists());
+            let has_result = visible(parent).any(|entry| entry.path().exists());
             return (!has_result).then_some(Cause::NoOutput);
         };
         if !attempt.task.prints_result || metadata.len() > 0 {
@@ -181,7 +181,7 @@ impl Runner {
         }
         attempt.marks.push(Mark::Silent);
         let mut failure = None;
-        for name in visible_names(&self.directory).difference(had).filter(|name| *name != "__pycache__") {
+        for (name, _) in versions(&self.directory).difference(had).filter(|(name, _)| name != "__pycache__") {
             attempt.log.note(format_args!("new file: ./{}", name.display()));
             failure = Some(Cause::Misplaced);
         }
@@ -189,9 +189,22 @@ impl Runner {
     }
 }
 
+/// A name, and the time of a regular file. One that a task writes anew counts as new.
+type Dated = (OsString, Option<SystemTime>);
+
+fn versions(directory: &Path) -> BTreeSet<Dated> {
+    let modified = |entry: &DirEntry| {
+        entry
+            .file_type()
+            .ok()
+            .filter(|kind| kind.is_file())
+            .and_then(|_| entry.metadata().ok()?.modified().ok())
+    };
+    visible(directory).map(|entry| (entry.file_name(), modified(&entry))).collect()
+}
+
 /// What a shell's `*` matches.
-fn visible_names(directory: &Path) -> BTreeSet<OsString> {
-    let names =
-        fs::read_dir(directory).into_iter().flatten().map_while(Result::ok).map(|entry| entry.file_name());
-    names.filter(|name| !name.as_encoded_bytes().starts_with(b".")).collect()
+fn visible(directory: &Path) -> impl Iterator<Item = DirEntry> {
+    let entries = fs::read_dir(directory).into_iter().flatten().map_while(Result::ok);
+    entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."))
 }

@@ -116,8 +116,7 @@ impl<'a> Logs<'a> {
         }
         if let Some(names) = some(none.iter().map(|key| plan.describe(key))) {
             events.warn(format!(
-                "no log for {names}: they ran on another cluster, with an earlier gaggle, in an image without tee and \
-                 tail, or in a pod that is out of reach"
+                "no log for {names}: they ran on another cluster, with an earlier gaggle, or in a pod that is out of reach"
             ));
         }
         Ok(())

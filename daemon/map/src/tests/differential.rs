@@ -146,6 +146,7 @@ fn check_failures(shell: &'static str) {
         ("cat {input}; kill -9 $$", "exit code 137"),
         ("cat absent {input} | wc -c", "exit code 1"),
         ("cp {input} histos.root", "printed nothing"),
+        ("cp {input} given", "printed nothing"),
     ] {
         for ended in in_pods(shell, &["f"], &[], &["sh", "-c", line]) {
             assert!(ended.outcome.as_ref().is_err_and(|why| why.contains(cause)), "{line}: {ended:?}");
