@@ -59,8 +59,6 @@ pub(crate) struct Program {
     pub command: Vec<String>,
     pub reduce: Option<String>,
     pub include: Vec<PathBuf>,
-    /// Further files of the current directory, which only the reduce step gets. So an edit of them outdates no task.
-    pub reduce_include: Vec<PathBuf>,
     pub references: Vec<PathBuf>,
     /// The command goes through the entrypoint, whatever that does with it.
     pub keep_entrypoint: bool,
@@ -114,6 +112,8 @@ pub(crate) struct Packages {
     /// Each is `NAME=VALUE`.
     pub variables: Vec<String>,
     pub logins: Logins,
+    /// The directory of the user's own Python package, if the list belongs to one. Tasks import it from their working directory.
+    pub source_root: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -122,6 +122,8 @@ pub(crate) enum Format {
     Requirements,
     Conda,
     Script,
+    Pyproject,
+    Pixi,
 }
 
 pub(crate) struct Requirement {
@@ -195,6 +197,7 @@ pub(crate) enum Mode {
     Follow,
     Detach,
     DryRun,
+    Preview,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -43,8 +43,8 @@ pub struct MapArgs {
     /// The image that has the software. On Kubernetes it needs sh and coreutils, or busybox
     #[arg(long, value_name = "NAME")]
     image: Option<String>,
-    /// Install the packages of a requirements.txt or environment.yml, once, and with --image on top of that. Without
-    /// either, those in the `# /// script` header of the command's Python script
+    /// Install the packages of a requirements.txt, pyproject.toml, environment.yml or pixi.toml, once, and with --image on top
+    /// of that [default without --image: the `# /// script` header of the command's script, or such a file in this directory]
     #[arg(long, value_name = "FILE")]
     packages: Option<PathBuf>,
     /// The local directory for the results
@@ -171,6 +171,9 @@ pub struct MapArgs {
     /// Return once the tasks are submitted. Repeat the command without this flag for the results
     #[arg(help_heading = RUN, long)]
     detach: bool,
+    /// Say which tasks would run and why, and what would be sent. Run and upload nothing
+    #[arg(help_heading = RUN, long, conflicts_with_all = ["detach", "dry_run", "shell", "update_lock"])]
+    preview: bool,
     /// Print an Argo Workflow with a pod for each task, and change nothing
     #[arg(help_heading = RUN, long, conflicts_with = "detach")]
     dry_run: bool,
@@ -197,7 +200,7 @@ pub struct MapArgs {
 const EXAMPLES: &str = "\
 Examples:
   gaggle map --local --image busybox -o counts/ *.txt -- wc -l {input}
-  gaggle map --packages requirements.txt --output results/ data/*.root -- python skim.py {input} {output}
+  gaggle map --output results/ data/*.root -- python skim.py {input} {output}
   gaggle map --image analysis:1 --output results/ data/*.root -- python skim.py {input} {output}
   gaggle map --image busybox -o counts/ --reduce 'cat {inputs} | sort -n' *.txt -- wc -l {input}
   gaggle map --image python:3 -o out/ --include fit.py --from-list urls.txt -- python fit.py {input} {output}.json
@@ -264,6 +267,7 @@ impl MapArgs {
         let variables = self.env.into_iter().collect();
         let mode = if self.detach { Mode::Detach } else { Mode::Follow };
         let mode = if self.dry_run { Mode::DryRun } else { mode };
+        let mode = if self.preview { Mode::Preview } else { mode };
         let cache = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
         let cache = cache.or_else(|| Some(env::home_dir()?.join(".cache"))).map(|dir| dir.join("gaggle"));
         let login = platform::login_name();
@@ -295,7 +299,6 @@ impl MapArgs {
                 command,
                 reduce,
                 include,
-                reduce_include: Vec::new(),
                 references: self.reference,
                 keep_entrypoint,
                 variables,

@@ -15,11 +15,12 @@ use crate::runner::namespace::ApiNamespace;
 use crate::runner::trial::Memo;
 use crate::runner::workflow::environment::Environments;
 use crate::runner::workflow::image;
-use crate::runner::workflow::runner::Workflows;
+use crate::runner::workflow::runner::{CLUSTER, Workflows};
+use crate::session::preview::Known;
 use crate::session::setting::Backend;
 use crate::session::shell;
 use crate::session::start::Gathered;
-use crate::spec::{Mode, Packages, Spec};
+use crate::spec::{Mode, Spec};
 use crate::store::{Claims, SharedVolumes, Store};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use gaggle_client_base::connection::{Connection, JSON, NoDaemon, RequestError};
@@ -29,6 +30,7 @@ use gaggle_client_base::volume::serve::ServedClaim;
 use gaggle_client_base::workflow::Client;
 use gaggle_client_base::{Place, platform};
 use gaggle_model::format::yaml;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The first minor version in which Jobs have `backoffLimitPerIndex` by default.
@@ -94,6 +96,9 @@ async fn run_on(api: Api<'_>, store: &dyn Store, runner: &dyn Runner) -> Result<
     if api.spec.sources.shell.is_some() {
         return shell::open(api, backend, gathered).await;
     }
+    if api.spec.policy.mode == Mode::Preview {
+        return preview(api, backend, gathered).await.and(runner.close().await);
+    }
     // Not earlier, since a read from standard input would not notice it.
     let mut signal = platform::ctrl_c()?;
     gathered.run(backend, async || _ = signal.recv().await).await
@@ -144,43 +149,61 @@ async fn connect(place: &Place, spec: &Spec, events: &Events) -> Result<(Client,
     Ok((client, Kind::Job))
 }
 
-/// The image of packages that an earlier run has installed.
-async fn installed(api: Api<'_>, packages: &Packages) -> Result<Image> {
-    let base = if api.spec.software.has_image {
-        Some(image::look_up(api, &api.spec.program.image).await?)
-    } else {
-        None
-    };
-    let image = Environments::open(api, packages, base).await?.peek().await?;
-    image.context(
-        "the packages are not installed yet, and --dry-run changes nothing; first run with --first 1",
-    )
-}
-
-async fn dry_run(api: Result<Api<'_>>, mut gathered: Gathered<'_>) -> Result<()> {
-    let Gathered { spec, events, .. } = gathered;
+/// The image that a run on a gaggle cluster would use, as far as that is known without a change. `None` if its packages are not
+/// installed. Its id is empty if no node has it.
+async fn known_image(api: Result<Api<'_>>, spec: &Spec, events: &Events) -> Result<Option<Image>> {
     let name = &spec.program.image;
     let mut image = if let Some(packages) = &spec.program.packages {
-        installed(api?, packages).await?
+        let api = api?;
+        let base = if spec.software.has_image { Some(image::look_up(api, name).await?) } else { None };
+        let Some(image) = Environments::open(api, packages, base).await?.peek().await? else {
+            return Ok(None);
+        };
+        image
     } else {
         let image = async { image::look_up(api?, name).await }.await;
         image
             .inspect_err(|error| events.warn(format!("the image's build is unknown: {error:#}")))
             .unwrap_or_default()
     };
-    if image.id.is_empty() {
-        image.id.clone_from(name);
-    }
     let is_known = image.entrypoint.is_some() || !spec.program.keep_entrypoint;
     ensure!(is_known, "the entrypoint is unknown until a node has the image {name}");
     image.findings = Memo::of_trial(spec, &image).recall().unwrap_or_else(|| {
         if image.unnamed_entrypoint(&spec.program).is_some() {
             events.note(
-                "no run has tried the image's entrypoint yet; this Workflow runs the command through it",
+                "no run has tried the image's entrypoint yet; this assumes that the command runs through it",
             );
         }
         Finding::RunsCommand.into()
     });
+    Ok(Some(image))
+}
+
+/// On Kubernetes only a pod can tell the image's build and read the claim.
+async fn preview(api: Api<'_>, backend: Backend<'_>, gathered: Gathered<'_>) -> Result<()> {
+    if api.kind == Kind::Job {
+        let opened = backend.runner.open().await?;
+        return gathered.preview(backend, opened, Known { has_volume: true, obstacle: None }).await;
+    }
+    let image = known_image(Ok(api), api.spec, api.events).await?;
+    let obstacle = match &image {
+        None => Some("the packages are not installed"),
+        Some(image) => image.id.is_empty().then_some("no node has the image"),
+    };
+    let has_volume = api.get::<PersistentVolumeClaim>(&api.spec.volume).await?.is_some();
+    gathered
+        .preview(backend, (image.unwrap_or_default(), CLUSTER.into()), Known { has_volume, obstacle })
+        .await
+}
+
+async fn dry_run(api: Result<Api<'_>>, mut gathered: Gathered<'_>) -> Result<()> {
+    let Gathered { spec, events, .. } = gathered;
+    let mut image = known_image(api, spec, events).await?.context(
+        "the packages are not installed yet, and --dry-run changes nothing; first run with --first 1",
+    )?;
+    if image.id.is_empty() {
+        image.id.clone_from(&spec.program.image);
+    }
     let plan = &gathered.plan(image).await?;
     let groups: Vec<_> = plan.tasks.iter().map(|task| vec![task]).collect();
     let fitting = workflow::capacity(plan, &groups);

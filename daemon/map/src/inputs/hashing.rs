@@ -12,7 +12,7 @@ use gaggle_base::served::Attributes;
 use gaggle_client_base::platform;
 use gaggle_client_base::volume::serve::attributes_of;
 use gaggle_client_base::volume::{Local, printable};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -64,12 +64,20 @@ pub(crate) fn sizes(spec: &Spec, items: &[Item], references: &[Arc<Input>]) -> S
     sizes
 }
 
+/// What all tasks get.
+#[derive(Default)]
+pub(crate) struct Common {
+    pub included: Vec<Local>,
+    /// The files among those that only the reduce step gets.
+    pub only_for_reduce: BTreeSet<PathBuf>,
+    pub references: Vec<Arc<Input>>,
+}
+
 /// The files of a run, while they are hashed. What all tasks need comes first, and then the inputs in their order.
 pub(crate) struct Hashing {
     files: Files,
     included: Vec<Local>,
-    /// The names among those that only the reduce step gets.
-    only_for_reduce: Vec<PathBuf>,
+    only_for_reduce: BTreeSet<PathBuf>,
     rest: Readings<Version>,
     /// The number of files that have yet to be hashed.
     pub left: usize,
@@ -82,7 +90,7 @@ impl Hashing {
     pub(crate) async fn start(
         spec: &Spec,
         items: &[Item],
-        (included, references): (Vec<Local>, Vec<Arc<Input>>),
+        Common { included, only_for_reduce, references }: Common,
         hasher: Hasher,
         events: &Events,
     ) -> Result<Self> {
@@ -106,7 +114,7 @@ impl Hashing {
         Ok(Self {
             files,
             included,
-            only_for_reduce: spec.program.reduce_include.clone(),
+            only_for_reduce,
             left: paths.len(),
             bytes: 0,
             rest: hasher(paths, spec.host.cache.clone()),
@@ -148,10 +156,19 @@ impl Hashing {
     }
 }
 
-fn with_includes(mut files: Files, mut included: Vec<Local>, only_for_reduce: &[PathBuf]) -> Result<Files> {
+fn with_includes(
+    mut files: Files,
+    mut included: Vec<Local>,
+    only_for_reduce: &BTreeSet<PathBuf>,
+) -> Result<Files> {
     if !only_for_reduce.is_empty() {
         files.reduce_includes = working_directory(&files, included.clone())?;
-        included.retain(|file| !only_for_reduce.iter().any(|name| file.relative.starts_with(name)));
+        // The directories above them stay only for other files.
+        let theirs = HashSet::<&Path>::from_iter(only_for_reduce.iter().flat_map(|path| path.ancestors()));
+        let others = included.iter().filter(|file| !theirs.contains(&*file.relative));
+        let kept =
+            HashSet::<PathBuf>::from_iter(others.flat_map(|file| file.relative.ancestors()).map(Into::into));
+        included.retain(|file| kept.contains(&file.relative));
     }
     files.includes = working_directory(&files, included)?;
     Ok(files)

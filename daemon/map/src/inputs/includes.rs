@@ -27,6 +27,20 @@ pub(crate) fn name_inside(path: &Path) -> PathBuf {
     }
 }
 
+/// The same path without `.` and `..`, if it is relative and stays below its directory.
+pub(crate) fn inside(path: &Path) -> Option<PathBuf> {
+    let mut inside = PathBuf::new();
+    for step in path.components() {
+        match step {
+            Component::Normal(name) => inside.push(name),
+            Component::CurDir => {}
+            Component::ParentDir if inside.pop() => {}
+            _ => return None,
+        }
+    }
+    Some(inside)
+}
+
 /// The local file that `--include` puts at this path of the working directory.
 pub(crate) fn source_of(program: &Program, inside: &Path) -> Option<PathBuf> {
     let sources = program
@@ -56,10 +70,14 @@ fn check_bare_names(program: &Program) -> Result<()> {
     Ok(())
 }
 
-/// Lists the files, without the output directory and the secrets.
-pub(crate) fn list(spec: &Spec, events: &Events) -> Result<Vec<Local>> {
+/// Lists the files of `--include` and those at the further paths, without the output directory and the secrets.
+pub(crate) fn list<'a>(
+    spec: &'a Spec,
+    further: impl Iterator<Item = &'a PathBuf>,
+    events: &Events,
+) -> Result<Vec<Local>> {
     check_bare_names(&spec.program)?;
-    let paths = spec.program.include.iter().chain(&spec.program.reduce_include);
+    let paths = spec.program.include.iter().chain(further);
     let tops: Vec<_> = paths.map(|path| (name_inside(path), &**path)).collect();
     let tops: Vec<_> = tops.iter().map(|(name, path)| (name.as_path(), *path)).collect();
     let secrets: Vec<_> = spec.program.secrets.iter().filter_map(|secret| file_id(&secret.file)).collect();
@@ -223,15 +241,7 @@ impl Walker<'_> {
 
     /// Whether a link leads to the same file in the working directory as it does here.
     fn stays_inside(&self, relative: &Path, target: &Path, source: &Path) -> bool {
-        let mut inside = relative.parent().unwrap_or(relative).to_owned();
-        for step in target.components() {
-            match step {
-                Component::Normal(name) => inside.push(name),
-                Component::CurDir => {}
-                Component::ParentDir if inside.pop() => {}
-                _ => return false,
-            }
-        }
+        let Some(inside) = inside(&relative.with_file_name(target)) else { return false };
         let mut local =
             self.tops.iter().filter_map(|(name, path)| Some(below(path, inside.strip_prefix(name).ok()?)));
         local.any(|path| file_id(&path) == file_id(source))
@@ -275,7 +285,8 @@ mod tests {
         }
         let listed = |more: &str| {
             let options = format!("f -o @/code/res --secret @/code/proxy --include @/code {more} -- x");
-            let files = list(&spec(&options.replace('@', dir.path().to_str().unwrap())), &silent())?;
+            let files =
+                list(&spec(&options.replace('@', dir.path().to_str().unwrap())), [].iter(), &silent())?;
             let shown = |file: &Local| {
                 format!("{}{}", file.relative.display(), if file.metadata.is_symlink() { "@" } else { "" })
             };
@@ -295,7 +306,7 @@ mod tests {
     fn a_relative_path_stays_that_path() {
         // Tests run in the crate's directory.
         let listed = |line: &str| {
-            let files = list(&spec(&format!("f -o out {line}")), &silent())?;
+            let files = list(&spec(&format!("f -o out {line}")), [].iter(), &silent())?;
             anyhow::Ok(Vec::from_iter(files.iter().map(|file| printable(&file.relative))).join(" "))
         };
         let both = "--include ./src/plan/mod.rs --include src/cli/mod.rs -- x src/plan/mod.rs";

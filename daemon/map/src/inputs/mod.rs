@@ -8,6 +8,8 @@ pub(crate) mod grid;
 pub(crate) mod hashing;
 mod hints;
 pub(crate) mod includes;
+mod mentions;
+pub(crate) mod named;
 pub(crate) mod packages;
 pub(crate) mod references;
 pub(crate) mod registry;

@@ -132,15 +132,25 @@ pub(crate) fn files(
 
 /// How to do without `--packages`, for a cluster that cannot save an image.
 pub(crate) fn recipe(packages: &Packages) -> String {
-    let name = packages.file.file_name().unwrap_or_default().to_string_lossy();
+    let (export, name) = match packages.format {
+        Format::Pixi => {
+            ("pixi workspace export conda-environment environment.yml\n", "environment.yml".into())
+        }
+        _ => ("", packages.file.file_name().unwrap_or_default().to_string_lossy()),
+    };
     let (base, install) = match packages.format {
         Format::Requirements => ("python:3.12", "pip install -r /tmp/packages.txt"),
         Format::Script => ("python:3.12", "pip install uv && uv pip install --system -r /tmp/packages.py"),
-        Format::Conda => ("condaforge/miniforge3", "conda env update -n base -f /tmp/packages.yml"),
+        Format::Pyproject => {
+            ("python:3.12", "pip install uv && uv pip install --system -r /tmp/pyproject.toml")
+        }
+        Format::Conda | Format::Pixi => {
+            ("condaforge/miniforge3", "conda env update -n base -f /tmp/packages.yml")
+        }
     };
     let copy = serde_json::json!([name, install.rsplit(' ').next()]);
     format!(
-        "docker build -t REGISTRY/NAME:1 -f - . << 'END'\nFROM {base}\nCOPY {copy}\nRUN {install}\nEND\n\
+        "{export}docker build -t REGISTRY/NAME:1 -f - . << 'END'\nFROM {base}\nCOPY {copy}\nRUN {install}\nEND\n\
          docker push REGISTRY/NAME:1"
     )
 }

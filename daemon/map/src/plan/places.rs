@@ -76,12 +76,16 @@ impl Plan {
     }
 
     pub(crate) fn uploaded_bytes(&self, task: &Task) -> u64 {
+        self.uploads(task).map(|placed| self.bytes_of(&placed)).sum()
+    }
+
+    /// Of an input or reference that is uploaded.
+    pub(crate) fn bytes_of(&self, placed: &Placed<'_>) -> u64 {
         let size = |source: &Path| self.files.versions.get(source).map_or(0, |file| file.size);
-        let of = |placed: Placed<'_>| match &placed.input.tree {
+        match &placed.input.tree {
             Some(tree) => tree.iter().map(|file| size(&file.source)).sum(),
             None => size(placed.source),
-        };
-        self.uploads(task).map(of).sum()
+        }
     }
 
     /// Of a task's inputs that are uploaded or read in place.

@@ -5,6 +5,7 @@ use crate::plan::layout::TASKS;
 use crate::plan::{Results, Seal, Stored, Task};
 use crate::run::Run;
 use crate::runner::interface::{Namespace, Runner};
+use crate::spec::Mode;
 use anyhow::Result;
 use futures::{StreamExt, TryStreamExt, stream};
 use gaggle_workflow::record::Phase;
@@ -87,7 +88,8 @@ impl<'a> Cache<'a> {
 
     async fn admit(&self, list: impl AsyncFn() -> Result<Vec<Stored>>) -> Result<()> {
         let mut found = list().await?;
-        let can_write = self.run.volume.store.is_writable().await?;
+        let can_write =
+            self.run.spec.policy.mode != Mode::Preview && self.run.volume.store.is_writable().await?;
         let mut states = HashMap::new();
         for Stored { workflow, .. } in found.iter().filter(|stored| stored.seal() == Seal::Missing) {
             if !states.contains_key(workflow) {

@@ -10,6 +10,7 @@ mod logs;
 pub(crate) mod other_files;
 mod pace;
 pub(crate) mod pins;
+pub(crate) mod preview;
 mod rescue;
 pub(crate) mod room;
 pub(crate) mod setting;

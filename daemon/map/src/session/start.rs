@@ -1,30 +1,29 @@
 //! From a description to a finished run, and what happens on Ctrl-C.
 
 use super::head_start::{Earlier, HeadStart};
+use super::preview::{self, Known};
 use super::rescue::Stranded;
 use super::room;
 use super::setting::{Backend, Setting};
 use super::steps::{INTERRUPTED, Session};
 use crate::event::Events;
 use crate::inputs::files::{Finder, Volumes};
-use crate::inputs::hashing::{self, Hasher, Hashing, Sizes};
-use crate::inputs::{grid, includes, references, secrets, subset};
+use crate::inputs::hashing::{self, Common, Hasher, Hashing, Sizes};
+use crate::inputs::{grid, includes, named, references, secrets, subset};
 use crate::output::directory::Directory;
 use crate::output::lock::Lock;
 use crate::output::receipts::{self, Producer, Receipts};
 use crate::output::relocated;
 use crate::plan::basis::{Scope, name_of};
-use crate::plan::{Command, Image, Input, Item, Plan};
+use crate::plan::{Command, Image, Item, Plan};
 use crate::report::moves;
 use crate::spec::{Mode, Spec};
 use anyhow::Result;
 use futures::FutureExt;
 use gaggle_client_base::failure::{Killed, Signal};
-use gaggle_client_base::volume::Local;
 use k8s_openapi::ByteString;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::mem::take;
-use std::sync::Arc;
 
 /// What the user has named, checked as far as that needs no change to the cluster.
 pub(crate) struct Gathered<'a> {
@@ -34,8 +33,7 @@ pub(crate) struct Gathered<'a> {
     command: Command,
     items: Vec<Item>,
     scope: Scope,
-    included: Vec<Local>,
-    references: Vec<Arc<Input>>,
+    common: Common,
     directory: Directory,
     pub secrets: BTreeMap<String, ByteString>,
     /// Of the local inputs and references that are uploaded.
@@ -47,9 +45,10 @@ impl<'a> Gathered<'a> {
         let (mut command, mut items, references) = grid::gather(Finder { spec, volumes, events }).await?;
         let mut directory = Directory::new(&spec.output, &items, &references)?;
         let scope = Scope::new(&items);
+        let named = named::find(spec, ".".as_ref(), (&items, &references), events);
         subset::narrow(&spec.sources, &mut command, &mut items, events)?;
         let secrets = secrets::read(spec, &directory)?;
-        let mut included = includes::list(spec, events)?;
+        let mut included = includes::list(spec, named.of_tasks.iter().chain(&named.of_reduce), events)?;
         references::make_room(&references, &mut included, events)?;
         directory.protect(&included);
         let sizes = hashing::sizes(spec, &items, &references);
@@ -60,8 +59,7 @@ impl<'a> Gathered<'a> {
             command,
             items,
             scope,
-            included,
-            references,
+            common: Common { included, only_for_reduce: named.of_reduce, references },
             directory,
             secrets,
             sizes,
@@ -69,14 +67,30 @@ impl<'a> Gathered<'a> {
     }
 
     async fn start_hashing(&mut self) -> Result<Hashing> {
-        let common = (take(&mut self.included), take(&mut self.references));
-        Hashing::start(self.spec, &self.items, common, self.hasher, self.events).await
+        Hashing::start(self.spec, &self.items, take(&mut self.common), self.hasher, self.events).await
     }
 
     /// The plan alone, without a run.
     pub(crate) async fn plan(&mut self, image: Image) -> Result<Plan> {
         let files = self.start_hashing().await?.finish(self.events).await?;
         Ok(Plan::new(&self.spec.program, self.command.clone(), image, (take(&mut self.items), files)))
+    }
+
+    /// `cluster` is what receipts call it.
+    pub(crate) async fn preview(
+        mut self,
+        backend: Backend<'_>,
+        (image, cluster): (Image, String),
+        known: Known,
+    ) -> Result<()> {
+        let producer = Producer { cluster, image: image.identity.clone() };
+        let plan = self.plan(image).await?;
+        let Self { spec, events, scope, directory, secrets, .. } = self;
+        let file = if spec.output.is_dir() { receipts::file_for(spec, &spec.output)? } else { None };
+        let receipts = Receipts::open(file, producer, &HashSet::new())?;
+        let setting =
+            Setting { spec, backend, directory, receipts, scope, secrets, progress: events.transfer() };
+        setting.with_session(&plan, events, async |session| preview::print(session, known).await).await
     }
 
     /// `interrupt` returns at each Ctrl-C.

@@ -50,7 +50,7 @@ pub(crate) fn said(act: impl FnOnce(&Events)) -> String {
 }
 
 /// It touches neither the user's cache nor Docker.
-fn spec_of<'a>(words: impl IntoIterator<Item = &'a str>) -> Spec {
+pub(crate) fn spec_of<'a>(words: impl IntoIterator<Item = &'a str>) -> Spec {
     let words = ["map", "--image", "i"].into_iter().chain(words);
     let mut spec = Line::try_parse_from(words).unwrap().args.into_spec().unwrap();
     spec.host = crate::spec::Host { name: "pc".into(), login: None, cache: None, docker: None };

@@ -45,23 +45,11 @@ pub(super) fn read(list: &mut List<'_>, path: &Path, text: &str) -> Result<()> {
     let ignored = file.others.keys().filter(|key| *key != "name");
     list.warnings.extend(ignored.map(|key| format!("`{key}` has no effect")));
     for channel in file.channels.iter().flatten().filter(|channel| *channel != "nodefaults") {
-        let is_local =
-            channel.starts_with(['.', '/', '~']) || channel.starts_with("file:") || channel.contains('\\');
-        ensure!(
-            !is_local,
-            "{}: the nodes cannot read a channel on this computer",
-            place_of(path, text, channel)
-        );
-        list.packages.channels.push(logins::strip_channel(channel, &mut list.packages.logins));
+        add_channel(list, channel).with_context(|| place_of(path, text, channel))?;
     }
     for (name, value) in file.variables.into_iter().flatten() {
         let value = value.as_str().map_or_else(|| value.to_string(), Into::into);
-        let place = place_of(path, text, &format!("{name}:"));
-        ensure!(
-            is_identifier(&name) && !value.contains('\n'),
-            "{place}: pass this variable with --env instead"
-        );
-        list.packages.variables.push(format!("{name}={value}"));
+        add_variable(list, &name, &value).with_context(|| place_of(path, text, &format!("{name}:")))?;
     }
     let mut specs = Vec::new();
     for dependency in &dependencies {
@@ -86,6 +74,20 @@ pub(super) fn read(list: &mut List<'_>, path: &Path, text: &str) -> Result<()> {
     Ok(())
 }
 
+pub(super) fn add_channel(list: &mut List<'_>, channel: &str) -> Result<()> {
+    let is_local =
+        channel.starts_with(['.', '/', '~']) || channel.starts_with("file:") || channel.contains('\\');
+    ensure!(!is_local, "the nodes cannot read a channel on this computer");
+    list.packages.channels.push(logins::strip_channel(channel, &mut list.packages.logins));
+    Ok(())
+}
+
+pub(super) fn add_variable(list: &mut List<'_>, name: &str, value: &str) -> Result<()> {
+    ensure!(is_identifier(name) && !value.contains('\n'), "pass this variable with --env instead");
+    list.packages.variables.push(format!("{name}={value}"));
+    Ok(())
+}
+
 /// Without its channel.
 fn name_of(spec: &str) -> String {
     let spec = spec.rsplit("::").next().unwrap_or(spec);
@@ -102,7 +104,13 @@ fn without_build(spec: &str) -> Option<&str> {
         .then_some(rest)
 }
 
-fn add_specs(list: &mut List<'_>, specs: &[&str], has_foreign_prefix: bool, place: impl Fn(&str) -> String) {
+/// Comes after pip's requirements, which need a Python.
+pub(super) fn add_specs(
+    list: &mut List<'_>,
+    specs: &[&str],
+    has_foreign_prefix: bool,
+    place: impl Fn(&str) -> String,
+) {
     let has = |patterns| specs.iter().any(|spec| is_among(&name_of(spec), patterns));
     let has_macos_runtime = has(MACOS_RUNTIME) && !has("libgcc*");
     // An export lists everything with its version. A list that somebody wrote stays as it is.

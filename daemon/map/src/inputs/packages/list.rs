@@ -1,11 +1,12 @@
-//! What the readers of all three formats collect.
+//! What the readers of all formats collect.
 
 use crate::event::Events;
 use crate::spec::Packages;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use gaggle_client_base::file::read_file;
 use gaggle_client_base::volume::printable;
 use gaggle_model::format::document::decode;
+use serde::de::DeserializeOwned;
 use std::path::Path;
 
 /// Looks up a variable of the user's.
@@ -42,6 +43,14 @@ pub(super) fn read_text(file: &Path) -> Result<String> {
     let bytes = read_file(file)?;
     let text = decode(&bytes).map_err(anyhow::Error::msg).with_context(|| printable(file))?;
     Ok(text.as_str().replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+/// `first` is the index of the text's first line in the file.
+pub(super) fn parse_toml<T: DeserializeOwned>(file: &Path, text: &str, first: usize) -> Result<T> {
+    toml::from_str(text).map_err(|error| {
+        let line = error.span().map_or(0, |span| text[..span.start].matches('\n').count());
+        anyhow!("{}: {}", place(file, first + line), error.message())
+    })
 }
 
 /// `FILE:LINE`.

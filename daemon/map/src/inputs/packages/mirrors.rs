@@ -117,7 +117,7 @@ impl Home<'_> {
             Some(Value::String(file)) if file != "truststore" => _ = certificates.insert(file),
             _ => {}
         }
-        if packages.format == Format::Script {
+        if matches!(packages.format, Format::Script | Format::Pyproject) {
             variables.insert(FIRST_INDEX_WINS.0, FIRST_INDEX_WINS.1.into());
         }
         // uv does not take these two from a requirements file.

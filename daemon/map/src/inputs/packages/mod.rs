@@ -1,12 +1,15 @@
-//! `--packages`: finding and reading the list of what is installed for the tasks.
+//! Finding and reading the list of what is installed for the tasks.
 
 mod conda;
 mod list;
 mod logins;
 pub(crate) mod mirrors;
-mod modules;
+mod pixi;
+mod project;
+mod pyproject;
 mod requirements;
 mod script;
+mod source;
 #[cfg(test)]
 mod tests;
 
@@ -16,14 +19,16 @@ use crate::spec::{Format, Packages, Program, Software};
 use anyhow::{Context, Result, bail, ensure};
 use gaggle_client_base::failure::Usage;
 use gaggle_client_base::volume::printable;
+use gaggle_worker::paths::WORK;
 use list::{List, Variables, read_text};
 use std::path::{Path, PathBuf};
 
-/// Sets the program's packages: those of `--packages`, or without `--image` those in the header of its script.
+/// Sets the program's packages: those of `--packages`, or without `--image` those in the header of its script or of the project
+/// in the current directory.
 pub(crate) fn attach(program: &mut Program, software: &Software, events: &Events) -> Result<()> {
     let scripts = local_scripts(program, program.command.iter().chain(&program.reduce));
-    let file = match &software.packages {
-        Some(file) => file.clone(),
+    let (file, is_found) = match &software.packages {
+        Some(file) => (file.clone(), false),
         None if software.has_image => {
             let has_options = software.python.is_some() || software.lock.is_some() || software.updates_lock;
             let advice = "with --image, name the list or the script with --packages";
@@ -33,7 +38,10 @@ pub(crate) fn attach(program: &mut Program, software: &Software, events: &Events
             );
             return Ok(());
         }
-        None => with_header(&scripts)?,
+        None => match with_header(&scripts)? {
+            Some(script) => (script, false),
+            None => (project::find_list("".as_ref(), events).ok_or_else(|| no_software(&scripts))?, true),
+        },
     };
     ensure!(
         program.command[0] != "uv" || software.has_image,
@@ -42,31 +50,28 @@ pub(crate) fn attach(program: &mut Program, software: &Software, events: &Events
         )
     );
     let mut packages = read(&file, &|name| std::env::var(name).ok(), events)?;
-    if let Some(version) = &software.python {
-        let refusal = format!("--python does not apply to {}; add python={version} to it", printable(&file));
-        ensure!(packages.format != Format::Conda, Usage(refusal));
+    let has_conda = matches!(packages.format, Format::Conda | Format::Pixi);
+    let mut python = software.python.clone();
+    if let Some(version) = python.as_ref().filter(|_| has_conda) {
+        bail!(Usage(format!("--python does not apply to {}; add python={version} to it", printable(&file))));
+    }
+    if is_found || packages.format == Format::Pyproject {
+        let directory = file.parent().unwrap_or(&file);
+        packages.source_root = packages.source_root.or_else(|| project::source_root(directory));
+        python = python.or_else(|| project::python(directory).filter(|_| !has_conda));
+    }
+    if let Some(version) = python {
         let own = packages.python.map(|range| format!(",{range}")).unwrap_or_default();
         packages.python = Some(format!("=={version}.*{own}"));
     }
-    program.packages = Some(packages);
-    // No image can have the script.
-    if !software.has_image {
-        let needed = |mut scripts: Vec<PathBuf>| {
-            scripts.retain(|script| script.file_name() == Some(script.as_ref()));
-            let mut found = modules::with_imports(".".as_ref(), scripts);
-            // An included file of that name comes first, wherever it is from.
-            found.retain(|path| includes::source_of(program, path).is_none());
-            found
-        };
-        let of_tasks = needed(local_scripts(program, program.command.iter()));
-        let is_for_tasks = |path: &PathBuf| {
-            of_tasks.contains(path)
-                || program.include.iter().any(|given| includes::name_inside(given).starts_with(path))
-        };
-        let (mut found, of_reduce): (Vec<_>, _) = needed(scripts).into_iter().partition(is_for_tasks);
-        program.include.append(&mut found);
-        program.reduce_include = of_reduce;
+    // An image has its own files, and its own `PYTHONPATH`.
+    packages.source_root =
+        packages.source_root.filter(|_| !software.has_image).and_then(|it| includes::inside(&it));
+    if let Some(root) = &packages.source_root {
+        let path = root.iter().fold(WORK.to_owned(), |path, name| format!("{path}/{}", name.display()));
+        packages.variables.insert(0, format!("PYTHONPATH={path}"));
     }
+    program.packages = Some(packages);
     Ok(())
 }
 
@@ -87,17 +92,22 @@ fn local_scripts<'a>(program: &Program, words: impl Iterator<Item = &'a String>)
 }
 
 /// The first is the one that the command runs.
-fn with_header(scripts: &[PathBuf]) -> Result<PathBuf> {
+fn with_header(scripts: &[PathBuf]) -> Result<Option<PathBuf>> {
     for script in scripts {
         if script::has_header(&read_text(script)?) {
-            return Ok(script.clone());
+            return Ok(Some(script.clone()));
         }
     }
+    Ok(None)
+}
+
+fn no_software(scripts: &[PathBuf]) -> Usage {
     let header = scripts.first().map_or("a Python script".into(), |script| printable(script));
-    bail!(Usage(format!(
-        "say which software the tasks need: pass --packages requirements.txt or environment.yml, give {header} a \
-         `# /// script` header, or pass --image NAME"
-    )))
+    Usage(format!(
+        "say which software the tasks need: run this in a directory with a pyproject.toml, environment.yml, pixi.toml or \
+         requirements.txt, pass --packages requirements.txt for a list elsewhere, give {header} a `# /// script` header, or pass \
+         --image NAME"
+    ))
 }
 
 fn read(file: &Path, variables: Variables<'_>, events: &Events) -> Result<Packages> {
@@ -106,9 +116,11 @@ fn read(file: &Path, variables: Variables<'_>, events: &Events) -> Result<Packag
     let format = match name.rsplit('.').next() {
         Some("yml" | "yaml") => Format::Conda,
         Some("py") => Format::Script,
-        Some("toml" | "lock") => bail!(Usage(format!(
-            "--packages cannot read {}; export it as a requirements.txt or an environment.yml, as with `uv export \
-             --no-emit-project`. A lock of gaggle goes to --lock",
+        Some("toml") if name.starts_with("pixi") => Format::Pixi,
+        Some("toml") => Format::Pyproject,
+        Some("lock") => bail!(Usage(format!(
+            "--packages cannot read {}; name the pyproject.toml, pixi.toml or environment.yml that it belongs to. A lock of \
+             gaggle goes to --lock",
             printable(file)
         ))),
         _ if script::has_header(&text) => Format::Script,
@@ -120,6 +132,8 @@ fn read(file: &Path, variables: Variables<'_>, events: &Events) -> Result<Packag
         Format::Requirements => requirements::read(&mut list, file, &text),
         Format::Conda => conda::read(&mut list, file, &text),
         Format::Script => script::read(&mut list, file, &text),
+        Format::Pyproject => pyproject::read(&mut list, file, &text),
+        Format::Pixi => pixi::read(&mut list, file, &text),
     };
     read.map_err(|error| Usage(format!("{error:#}"))).context("cannot read the packages")?;
     Ok(list.finish(events))

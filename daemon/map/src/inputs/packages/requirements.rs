@@ -1,7 +1,8 @@
 //! pip's requirements files. uv checks the versions; this finds what cannot work on another machine.
 
-use super::list::{List, is_among, place, read_text};
-use super::logins;
+use super::list::{List, is_among, place, place_of, read_text};
+use super::mirrors::UvIndex;
+use super::{logins, pyproject};
 use crate::spec::Requirement;
 use anyhow::{Context, Result, bail, ensure};
 use std::path::Path;
@@ -11,7 +12,7 @@ const MAX_DEPTH: usize = 16;
 /// What `pip freeze` lists on Windows, on macOS, or by a bug of Debian's, and Linux has no build of.
 const FOREIGN: &str = "pywin32 pypiwin32 pywinpty windows-curses wmi winrt-* twisted-iocpsupport tensorflow-intel \
     pyobjc* tensorflow-macos tensorflow-metal pkg-resources";
-const LOCAL: &str = "the nodes cannot install from a path on this computer; name the package and its version, as \
+pub(super) const LOCAL: &str = "the nodes cannot install from a path on this computer; name the package and its version, as \
     `pip list --format=freeze` does, or pass your own code with --include";
 
 #[derive(Clone, Copy)]
@@ -27,6 +28,23 @@ pub(super) fn read(list: &mut List<'_>, file: &Path, text: &str) -> Result<()> {
 /// One line of a list in another format.
 pub(super) fn add(list: &mut List<'_>, file: &Path, line: &str, place: String) -> Result<()> {
     add_line(list, file, (line, &place), (Role::Requirement, 0)).context(place.clone())
+}
+
+/// The `[[tool.uv.index]]` entries of a file with this text.
+pub(super) fn add_indexes(list: &mut List<'_>, file: &Path, text: &str, indexes: &[UvIndex]) -> Result<()> {
+    indexes.iter().try_for_each(|index| {
+        let option = if index.default { "--index-url" } else { "--extra-index-url" };
+        add(list, file, &format!("{option} {}", index.url), place_of(file, text, &index.url))
+    })
+}
+
+/// A requirement's normalized name, its extras, and the rest.
+pub(super) fn split(text: &str) -> (String, &str, &str) {
+    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c)).unwrap_or(text.len());
+    let (name, rest) = text.split_at(end);
+    let (extras, rest) =
+        rest.trim().strip_prefix('[').and_then(|rest| rest.split_once(']')).unwrap_or(("", rest));
+    (name.to_lowercase().replace(['_', '.'], "-"), extras, rest.trim())
 }
 
 fn read_lines(list: &mut List<'_>, file: &Path, text: &str, within: (Role, usize)) -> Result<()> {
@@ -72,14 +90,14 @@ fn add_line(
         [] => return Ok(()),
         [b'-', b'-', ..] => line.split_once([' ', '=']).unwrap_or((&line, "")),
         [b'-', letter, ..] if letter.is_ascii() => line.split_at(2),
-        _ => return add_requirement(list, &line, place, role),
+        _ => return add_requirement(list, file, (&line, place), role),
     };
     let value = value.trim_matches([' ', '"', '\'']);
     let role = match option {
         "-r" | "--requirement" => role,
         "-c" | "--constraint" => Role::Constraint,
         // No task can edit it.
-        "-e" | "--editable" => return add_requirement(list, value, place, role),
+        "-e" | "--editable" => return add_requirement(list, file, (value, place), role),
         "-i" | "--index-url" | "--extra-index-url" | "-f" | "--find-links" => {
             ensure!(is_remote(value), LOCAL);
             list.packages.options.push(format!("{option} {value}"));
@@ -110,12 +128,12 @@ fn is_remote(text: &str) -> bool {
     text.contains("://") && !text.contains("file://")
 }
 
-fn add_requirement(list: &mut List<'_>, text: &str, place: &str, role: Role) -> Result<()> {
-    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c)).unwrap_or(text.len());
-    let (name, rest) = text.split_at(end);
-    let name = name.to_lowercase().replace(['_', '.'], "-");
-    let rest =
-        rest.strip_prefix('[').and_then(|extras| Some(extras.split_once(']')?.1)).unwrap_or(rest).trim();
+fn add_requirement(list: &mut List<'_>, file: &Path, (text, place): (&str, &str), role: Role) -> Result<()> {
+    let (name, extras, rest) = split(text);
+    let own = file.with_file_name(pyproject::NAME);
+    if text.starts_with('.') && name == "-" && matches!(rest, "" | "/") && own != file && own.is_file() {
+        return pyproject::add_own(list, &own, extras);
+    }
     if !is_remote(text) {
         let is_archive = [".whl", ".zip", ".tar.gz"].iter().any(|suffix| text.ends_with(suffix));
         let is_path = text.starts_with(['.', '/', '~']) || rest.starts_with(['/', '\\', ':']);

@@ -1,6 +1,6 @@
 //! The header of a Python script, as PEP 723 defines it.
 
-use super::list::{List, place, place_of};
+use super::list::{List, parse_toml, place, place_of};
 use super::mirrors::UvIndex;
 use super::requirements;
 use anyhow::{Context, Result, bail};
@@ -53,15 +53,9 @@ pub(super) fn read(list: &mut List<'_>, file: &Path, text: &str) -> Result<()> {
     let end =
         end.with_context(|| format!("{}: the header lacks its last line, `{END}`", place(file, start)))?;
     let toml = Vec::from_iter(comments[..end].iter().map(|line| &line[1..])).join("\n");
-    let header: Header = toml::from_str(&toml).map_err(|error| {
-        let line = error.span().map_or(0, |span| toml[..span.start].matches('\n').count());
-        anyhow::anyhow!("{}: {}", place(file, start + 1 + line), error.message())
-    })?;
+    let header: Header = parse_toml(file, &toml, start + 1)?;
     list.packages.python = header.requires_python.map(|range| range.replace(' ', ""));
-    for index in header.tool.uv.index {
-        let option = if index.default { "--index-url" } else { "--extra-index-url" };
-        requirements::add(list, file, &format!("{option} {}", index.url), place_of(file, text, &index.url))?;
-    }
+    requirements::add_indexes(list, file, text, &header.tool.uv.index)?;
     header
         .dependencies
         .iter()

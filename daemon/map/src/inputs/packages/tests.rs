@@ -3,6 +3,7 @@ use super::*;
 use crate::plan::packages::{Lock, list_digest};
 use crate::spec::Requirement;
 use crate::tests::{said, silent};
+use std::collections::BTreeSet;
 
 fn variables(name: &str) -> Option<String> {
     (name == "TOKEN").then(|| "s3cret".into())
@@ -234,6 +235,202 @@ fn the_script_that_the_command_runs_supplies_the_packages() {
     assert!(attached("--keep-entrypoint --update-lock", "x").unwrap_err().contains("need packages"));
     assert!(attached("--include @/code", "uv run code/fit.py").unwrap_err().contains("write `python`"));
     assert!(attached("", "python fit.py").unwrap_err().contains("--packages requirements.txt"));
+}
+
+const PYPROJECT: &str = r#"
+[project]
+name = "Lab.Tools"
+requires-python = ">= 3.11"
+dependencies = ["numpy>=2", "fit[plot]>=1; os_name == 'posix'", "pywin32"]
+[project.optional-dependencies]
+all = ["lab-tools[IO]", "hist"]
+io = ["uproot", "lab_tools[all]"]
+[tool.uv.sources]
+fit = { git = "https://ann:s3cret@git.invalid/fit", tag = "v1" }
+[[tool.uv.index]]
+url = "https://index.invalid/simple"
+[tool.ruff]
+line-length = 100
+"#;
+
+const UV_LOCK: &str = r#"
+[[package]]
+name = "fit"
+version = "1.0"
+source = { git = "https://git.invalid/fit?tag=v1#0a1b" }
+[[package]]
+name = "lab-tools"
+source = { editable = "." }
+[[package]]
+name = "numpy"
+version = "2.2.6"
+source = { registry = "https://index.invalid/simple" }
+resolution-markers = ["python_full_version < '3.12'", "sys_platform == 'win32'"]
+[[package]]
+name = "six"
+version = "1.17.0"
+source = { registry = "https://index.invalid/simple" }
+"#;
+
+#[test]
+fn a_pyproject_gives_its_dependencies_at_the_versions_of_its_lock() {
+    let fit = |rev| format!("fit[plot] @ git+https://git.invalid/fit@{rev} ; os_name == 'posix'");
+    let (plain, warnings) =
+        read_one("pyproject.toml", &format!("\u{feff}{}", PYPROJECT.replace('\n', "\r\n"))).unwrap();
+    assert_eq!(texts(&plain.pip), ["numpy>=2", &fit("v1")]);
+    assert_eq!(plain.python.as_deref(), Some(">=3.11"));
+    assert_eq!(plain.options, ["--extra-index-url https://index.invalid/simple"]);
+    assert!(plain.pip[0].place.ends_with("pyproject.toml:5") && warnings.ends_with("pywin32"));
+    assert!(logins::netrc(&plain.logins).contains("s3cret"));
+
+    let (locked, _) =
+        read_files(&[("pyproject.toml", PYPROJECT.as_bytes()), ("uv.lock", UV_LOCK.as_bytes())]).unwrap();
+    assert_eq!(texts(&locked.pip), ["numpy>=2", &fit("0a1b")]);
+    assert_eq!(
+        locked.constraints,
+        ["numpy==2.2.6 ; (python_full_version < '3.12') or (sys_platform == 'win32')", "six==1.17.0"]
+    );
+}
+
+#[test]
+fn a_list_that_names_its_project_gets_that_projects_dependencies() {
+    for (name, text) in [
+        ("requirements.txt", "-e .[all]"),
+        ("environment.yml", "dependencies: [root, pip: ['.[io]']]"),
+        (
+            "pixi.toml",
+            "[dependencies]\nroot = '*'\n[pypi-dependencies]\nown = {path = '.', extras = ['all']}",
+        ),
+    ] {
+        let (packages, _) =
+            read_files(&[(name, text.as_bytes()), ("pyproject.toml", PYPROJECT.as_bytes())]).unwrap();
+        let names = BTreeSet::from_iter(packages.pip.iter().map(|it| it.name.as_str()));
+        assert_eq!(names, ["fit", "hist", "numpy", "uproot"].into(), "{name}");
+        assert!(packages.source_root.is_some(), "{name}");
+    }
+}
+
+#[test]
+fn a_pixi_manifest_gives_its_default_environment_on_linux() {
+    let text = r#"
+[workspace]
+channels = ["conda-forge", {channel = "bioconda"}]
+platforms = ["linux-64", "osx-arm64"]
+[dependencies]
+python = ">=3.11, <3.13"
+numpy = "*"
+samtools = {version = "1.21.*", channel = "bioconda"}
+[target.linux-64.dependencies]
+numpy = {version = "2.*", build = "py3*"}
+[target.osx-arm64.dependencies]
+clang = "*"
+[pypi-dependencies]
+hist = {version = ">=2", extras = ["plot"]}
+six = "*"
+[activation.env]
+COLOUR = "red"
+[feature.test.dependencies]
+pytest = "*"
+[environments]
+test = ["test"]
+"#;
+    let (packages, _) = read_one("pixi.toml", text).unwrap();
+    assert_eq!(
+        texts(&packages.conda),
+        ["bioconda::samtools 1.21.*", "numpy 2.* py3*", "python >=3.11,<3.13"]
+    );
+    assert_eq!(texts(&packages.pip), ["hist[plot]>=2", "six"]);
+    assert_eq!(
+        (packages.channels.join(" "), packages.variables.join(" ")),
+        ("conda-forge bioconda".into(), "COLOUR=red".into())
+    );
+    assert!(packages.conda[0].place.ends_with("pixi.toml:8"));
+
+    let inside = "[project]\nname = 'a'\nrequires-python = '>=3.11'\ndependencies = ['six']\n\
+                  [tool.pixi.dependencies]\nroot = '*'\n[tool.pixi.pypi-dependencies]\na = {path = '.', editable = true}";
+    let (packages, _) = read_one("pyproject.toml", inside).unwrap();
+    assert_eq!([texts(&packages.conda), texts(&packages.pip)], [vec!["python >=3.11", "root"], vec!["six"]]);
+}
+
+#[test]
+fn a_manifest_that_cannot_be_followed_is_refused_with_the_remedy() {
+    let own = "[project]\nname = 'a'\ndependencies = ['b']\n";
+    for (name, text, why) in [
+        ("pyproject.toml", "[project]\n\ndependencies = ['a'", "pyproject.toml:3"),
+        ("pyproject.toml", "[project]\ndependencies = 'a'", "pyproject.toml:2"),
+        ("pyproject.toml", "[tool.ruff]", "has no [project]"),
+        ("pyproject.toml", "[project]\ndynamic = ['dependencies']", "with --packages"),
+        ("pyproject.toml", "[tool.poetry.dependencies]\na = '^1'", "poetry export"),
+        ("pyproject.toml", "[project]\ndependencies = ['.']", "--include"),
+        (
+            "pyproject.toml",
+            &format!("{own}[tool.uv.sources]\nb = {{path = '../b'}}"),
+            "pyproject.toml:3: the nodes cannot",
+        ),
+        ("pyproject.toml", &format!("{own}[tool.uv]\noverride-dependencies = ['c']"), "build an image"),
+        ("pixi.toml", "[environments]\ndefault = {features = ['a']}", "pixi workspace export"),
+        ("pixi.toml", "[activation]\nscripts = ['a.sh']", "pixi workspace export"),
+        ("pixi.toml", "[activation.env]\nA = '$PIXI_PROJECT_ROOT'", "pixi.toml:2"),
+        ("uv.lock", "", "name the pyproject.toml"),
+    ] {
+        let error = read_one(name, text).err().expect(text);
+        assert!(error.contains(why), "{text}: {error}");
+    }
+}
+
+#[test]
+fn the_list_that_says_most_is_chosen_and_named() {
+    let settings = ("pyproject.toml", "[tool.ruff]");
+    let dynamic = ("pyproject.toml", "[project]\ndynamic = ['dependencies']");
+    let full = ("pyproject.toml", PYPROJECT);
+    let [pip, conda, lock, pixi] =
+        ["requirements.txt", "environment.yml", "uv.lock", "pixi.toml"].map(|name| (name, ""));
+    for (files, expected) in [
+        (&[settings][..], ""),
+        (&[settings, pip], "requirements.txt"),
+        (&[dynamic, pip], "requirements.txt"),
+        (&[full, pip], "pyproject.toml; for requirements.txt, pass --packages"),
+        (&[full, conda], "environment.yml; for pyproject.toml, pass --packages"),
+        (&[full, lock, conda], "pyproject.toml; for environment.yml, pass --packages"),
+        (&[full, pixi, pip], "pixi.toml; for pyproject.toml or requirements.txt, pass --packages"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        files.iter().for_each(|(name, text)| std::fs::write(dir.path().join(name), text).unwrap());
+        let note = said(|events| _ = project::find_list(dir.path(), events));
+        assert_eq!(note.rsplit('/').next(), Some(expected), "{files:?}");
+    }
+}
+
+#[test]
+fn a_project_says_which_python_it_needs_and_where_its_modules_are() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name: &str| dir.path().join(name);
+    for (text, expected) in
+        [("3.11\r\n", Some("3.11")), ("# new\ncpython@3.13.1", Some("3.13")), ("my-env", None)]
+    {
+        std::fs::write(at(".python-version"), text).unwrap();
+        assert_eq!(project::python(dir.path()).as_deref(), expected);
+    }
+    assert_eq!(project::source_root(dir.path()), None);
+    std::fs::create_dir_all(at("src/own")).unwrap();
+    ["pyproject.toml", "src/fit.cxx"].iter().for_each(|name| std::fs::write(at(name), "").unwrap());
+    assert_eq!(project::source_root(dir.path()).unwrap(), dir.path());
+    std::fs::write(at("src/own/__init__.py"), "").unwrap();
+    assert_eq!(project::source_root(dir.path()).unwrap(), at("src"));
+}
+
+#[test]
+fn fuzz_project_manifests() {
+    gaggle_fuzz::run(
+        [PYPROJECT, "[dependencies]\na = {version = '1'}\n[pypi-dependencies]\nb = '*'"],
+        |bytes| {
+            for (packages, _) in
+                ["pyproject.toml", "pixi.toml"].iter().flat_map(|name| read_files(&[(name, bytes)]))
+            {
+                assert!(packages.pip.iter().all(|requirement| !requirement.text.contains('\n')));
+            }
+        },
+    );
 }
 
 #[test]

@@ -38,6 +38,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::convert::Infallible;
 use std::time::Duration;
 
+/// What receipts call every gaggle cluster.
+pub(crate) const CLUSTER: &str = "gaggle";
 /// Requests at a time.
 const PARALLEL: usize = 8;
 const RUNNING_EVERY: Duration = Duration::from_secs(1);
@@ -114,7 +116,7 @@ impl Runner for Workflows<'_> {
         if software.has_image && image.entrypoint.is_some() {
             self.trials.examine(&mut image, None, self.preflight.check()).await?;
         }
-        Ok((image, "gaggle".into()))
+        Ok((image, CLUSTER.into()))
     }
 
     async fn check(&self, plan: &Plan, reduce: Option<&str>) -> Result<()> {

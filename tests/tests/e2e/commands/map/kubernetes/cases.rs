@@ -16,6 +16,7 @@ exits 1 grep -r proxy $state/disks/$space
 same() { diff -r --no-dereference out $1; [ -x $1/a/tree.x ]; }
 (cluster=(--kubeconfig $GAGGLE_DATA_DIR/admin.kubeconfig); ok run -o desktops); same desktops; same out
 rm out/empty.x; echo edited > out/reduced
+ok run -o out --preview; says '0 would run, 4 up to date' 'send code/calib'; [ ! -e out/empty.x ]
 ok run -o out; says '0 done, 4 up to date' 'download: 2 copied'; [ $(pods) = 5 ]
 is edited out/.replaced/*/reduced; rm -r out/.replaced; same desktops
 ok run -o batched --batch 3 --force; says '4 files in 2 batches' '4 done'; same batched

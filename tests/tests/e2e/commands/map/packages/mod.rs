@@ -126,6 +126,36 @@ line='import datetime, os; print(datetime.datetime(1975, {n}, 1, 12).timestamp()
 settings="$settings TZ=Europe/Zurich" ok map --packages own.txt -o zone --param n=7 -- python -c "$line"; is '173444400.0 2' zone/n-7
 "#;
 
+/// A repository with a package, a configuration that has a fallback, and a lock. No option says what to install or to send.
+const PROJECT: &str = r#"
+settings="PIP_INDEX_URL=http://ann:pass-s3cret@$server/simple CONDA_CHANNEL_ALIAS=http://ann:pass-s3cret@$server"
+curl -s $server/release; mkdir -p src/lab scripts corr data/{a,b}; echo 1 > data/a/f.txt; echo 2 > data/b/g.txt; touch notes.txt
+printf '[project]\nname = "lab"\nrequires-python = ">=3.9"\ndependencies = ["greeting"]\n' > pyproject.toml; echo other > requirements.txt
+printf '[[package]]\nname = "greeting"\nversion = "1.0"\nsource = { registry = "x" }\n' > uv.lock
+printf '[cut]\nleast = 3\n' > cuts.ini; echo x > corr/2018.txt; echo first > label; : > src/lab/__init__.py
+cat > src/lab/run.py << 'END'
+import configparser, glob, sys, greeting
+cuts = configparser.ConfigParser(); cuts.read("cuts.ini")
+print(greeting.VERSION, cuts.get("cut", "least", fallback=10), len(glob.glob("corr/*.txt")), open(sys.argv[1]).read().strip())
+END
+echo 'import sys, lab; print(open("label").read().strip(), len(sys.argv) - 1)' > scripts/sum.py
+run() { map -o out "$@" --reduce 'python scripts/sum.py {inputs}' data/*/*.txt -- python -m lab.run {input}; }
+state() { gaggle get pvc,workflows,pods -o name; gaggle volume ls -R gaggle-map 2>&1 | grep -v pins/ || true; ls -R out 2>&1 || true; }
+previews() { before=$(state); ok run --preview; [ "$(state)" = "$before" ]; says "$@"; }
+
+previews 'run data/a/f.txt: the packages are not installed' 'send cuts.ini' 'send label (6 B, only for --reduce)' 'upload data/b/g.txt'
+never_says notes.txt
+ok run; says 'those of pyproject.toml; for requirements.txt' '2 done'; is '1.0 3 1 2' out/b/g.txt; is 'first 2' out/reduced
+echo more >> notes.txt; touch plan.md; previews '0 would run, 2 up to date'; never_says 'run --reduce'
+echo second > label; previews 'run --reduce' '0 would run'; ok run; says '2 up to date'; is 'second 2' out/reduced
+echo 5 > data/a/f.txt; previews 'run data/a/f.txt: the input changed' '1 would run, 1 up to date'; never_says 'upload data/b'
+sed -i s/3/4/ cuts.ini; echo y > corr/2022.txt; previews 'run data/b/g.txt: corr/2022.txt, cuts.ini changed'
+ok run; says '2 done'; is '1.0 4 2 5' out/a/f.txt
+
+rm pyproject.toml; printf '[workspace]\nchannels = ["conda-forge"]\n[dependencies]\ntool = "*"\n[activation.env]\nCOLOUR = "red"\n' > pixi.toml
+ok map -o conda data/b/g.txt -- tool {input}; says 'those of pixi.toml'; is '/gaggle-env/share red 2' conda/g.txt
+"#;
+
 /// `$direct` has Python with uproot, and `$prefix` has ROOT.
 const REAL: &str = r#"
 cp -r "$data" data; chmod -R a+rX data
@@ -175,6 +205,11 @@ fn packages_are_installed_once_locked_and_kept_apart() -> Result<()> {
 #[test]
 fn packages_have_pips_versions_and_one_build_each() -> Result<()> {
     with_index(1, VERSIONS)
+}
+
+#[test]
+fn a_project_runs_without_options_and_a_preview_changes_nothing() -> Result<()> {
+    with_index(1, PROJECT)
 }
 
 pub(crate) fn with_index(desktops: usize, script: &str) -> Result<()> {
