@@ -5,12 +5,13 @@ use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// These end a word outside quotes.
-const SEPARATORS: &str = "=:,;<>|&()[]`\\";
+/// These end a word, as spaces do.
+const SEPARATORS: [char; 16] =
+    ['"', '\'', '=', ':', ',', ';', '<', '>', '|', '&', '(', ')', '[', ']', '`', '\\'];
 /// The names in these are for readers.
 const DOCUMENTS: [&str; 5] = ["html", "md", "rst", "svg", "tex"];
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Hash, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Mention {
     /// The path of a file.
     File(String),
@@ -53,11 +54,12 @@ pub(super) fn in_file(path: &Path, text: &str) -> BTreeSet<Mention> {
         |line: &&str| line.starts_with("//") || line.starts_with('#') && !line.starts_with("#include");
     let mut mentions = BTreeSet::new();
     for line in text.lines().map(str::trim_start).filter(|line| !is_comment(line)) {
-        mentions.extend(in_code(line));
-        if is_python {
+        if is_python && !line.starts_with(['!', '%']) {
+            mentions.extend(strings(line).flat_map(|text| in_quotes(text).into_iter().chain(in_words(text))));
             mentions.extend(imports(line));
         } else {
-            // A shell script may run `python -m`.
+            mentions.extend(in_code(line));
+            // A shell script, or a notebook's line for the shell, may run `python -m`.
             mentions.extend(line.split(" -m ").skip(1).map(|rest| Mention::Module(first_name(rest).into())));
         }
     }
@@ -92,17 +94,21 @@ fn code_cells(notebook: &str) -> Option<String> {
     Some(code.collect())
 }
 
-/// A string may name a directory. A bare word names one only with a slash, since it is more often a variable.
 fn in_code(line: &str) -> impl Iterator<Item = Mention> {
-    let strings = ['"', '\''].into_iter().flat_map(|quote| line.split(quote).skip(1).step_by(2));
-    let words = line.split(|c: char| c.is_whitespace() || "\"'".contains(c) || SEPARATORS.contains(c));
-    let words = words.filter_map(|word| match word.contains('/') {
-        true => in_quotes(word),
-        false => {
-            in_quotes(word).map(|it| if let Mention::Path(path) = it { Mention::File(path) } else { it })
-        }
-    });
-    strings.filter_map(in_quotes).chain(words)
+    strings(line).filter_map(in_quotes).chain(in_words(line))
+}
+
+fn strings(line: &str) -> impl Iterator<Item = &str> {
+    ['"', '\''].into_iter().flat_map(|quote| line.split(quote).skip(1).step_by(2))
+}
+
+/// Unlike a string, a word names a directory only with a slash, since it is more often a variable. A number names nothing.
+fn in_words(text: &str) -> impl Iterator<Item = Mention> {
+    let words = text.split(|c: char| c.is_whitespace() || SEPARATORS.contains(&c));
+    words.filter(|word| word.parse::<f64>().is_err()).filter_map(|word| match in_quotes(word)? {
+        Mention::Path(path) if !word.contains('/') => Some(Mention::File(path)),
+        other => Some(other),
+    })
 }
 
 /// A part that the program fills in, such as `{year}`, `$year` or `%s`, stands for any text. At the start, where it is most often a
@@ -137,8 +143,8 @@ fn in_quotes(text: &str) -> Option<Mention> {
 }
 
 /// For `from a import b` it is `a.b`. The dots of a relative import are dropped.
-fn imports(line: &str) -> Vec<Mention> {
-    let code = line.lines().filter_map(|line| line.split('#').next());
+fn imports(text: &str) -> Vec<Mention> {
+    let code = text.lines().filter(|line| line.contains("import")).filter_map(|line| line.split('#').next());
     let names = code.flat_map(|line| line.split([';', ':'])).flat_map(|statement| {
         let listed = |list| str::split(list, ',').map(first_name);
         match statement.trim().split_once(char::is_whitespace) {

@@ -87,6 +87,8 @@ struct Search<'a> {
     /// With the files that `--include` provides.
     seen: HashSet<PathBuf>,
     unread: Vec<PathBuf>,
+    /// With the directory of the file that has it.
+    resolved: HashSet<(PathBuf, Mention)>,
     found: BTreeSet<PathBuf>,
     withheld: BTreeMap<PathBuf, Withheld>,
 }
@@ -121,6 +123,7 @@ impl<'a> Search<'a> {
             roots: source_root.into_iter().chain([PathBuf::new()]).collect(),
             seen: HashSet::new(),
             unread: Vec::new(),
+            resolved: HashSet::new(),
             found: BTreeSet::new(),
             withheld: BTreeMap::new(),
         }
@@ -151,8 +154,11 @@ impl<'a> Search<'a> {
             let Some(text) = decode(&bytes).ok().filter(|text| !text.as_str().contains('\0')) else {
                 continue;
             };
+            let beside = path.parent().unwrap_or(&path);
             for mention in mentions::in_file(&path, text.as_str()) {
-                self.resolve(&mention, path.parent().unwrap_or(&path));
+                if self.resolved.insert((beside.into(), mention.clone())) {
+                    self.resolve(&mention, beside);
+                }
             }
         }
     }
@@ -168,9 +174,9 @@ impl<'a> Search<'a> {
                 roots.iter().for_each(|root| self.import(root, name));
             }
             Mention::File(text) | Mention::Path(text) => {
-                for path in
-                    paths(text).into_iter().filter(|path| !self.inputs.contains(path)).collect::<Vec<_>>()
-                {
+                let mut paths = paths(text);
+                paths.retain(|path| path.file_name().is_some() && !self.inputs.contains(path));
+                for path in paths {
                     match self.local(&path).metadata() {
                         Ok(file) if file.is_file() && (kind(&path).0.is_none() || !self.is_data(&path)) => {
                             self.add_few(&path, Some(vec![path.clone()]));

@@ -58,7 +58,7 @@ fn imported_modules_and_packages_are_found_through_each_other() {
 #[test]
 fn a_script_brings_the_files_that_it_names_in_any_language() {
     let notebook = r#"{"cells": [{"cell_type": "markdown", "source": "notes.txt"},
-        {"cell_type": "code", "source": ["import helper\n", "open(\"cuts.ini\")"]}]}"#;
+        {"cell_type": "code", "source": ["import helper\n", "!Rscript fit.R\n", "open(\"cuts.ini\", 'bin/..')"]}]}"#;
     let files = [
         (
             "bin/count.py",
@@ -90,7 +90,10 @@ fn a_script_brings_the_files_that_it_names_in_any_language() {
         "R/model.R bin/lib.sh bin/run.sh corr/a.txt cuts.ini fit.R sf.csv"
     );
     assert_eq!(sent(&["-e", "CUTS=cuts.ini", "-e", "MODE=plots", "--", "x"]), "cuts.ini sf.csv");
-    assert_eq!(sent(&["--", "papermill", "look.ipynb"]), "cuts.ini helper.py look.ipynb sf.csv");
+    assert_eq!(
+        search(&files, &[], &["--", "papermill", "look.ipynb"])[0],
+        "R/model.R cuts.ini fit.R helper.py look.ipynb sf.csv"
+    );
 }
 
 #[test]
