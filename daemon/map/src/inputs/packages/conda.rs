@@ -131,8 +131,9 @@ pub(super) fn add_specs(
         let text = logins::strip_channel(text, &mut list.packages.logins);
         list.packages.conda.push(Requirement { name, text, place: place(spec) });
     }
+    let has_pip = !list.packages.pip.is_empty() || !list.projects.is_empty();
     let packages = &mut list.packages;
-    if !packages.pip.is_empty() && !packages.conda.is_empty() && !has("python") {
+    if has_pip && !packages.conda.is_empty() && !has("python") {
         packages.conda.push(Requirement {
             name: "python".into(),
             text: "python".into(),

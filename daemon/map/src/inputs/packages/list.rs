@@ -7,7 +7,9 @@ use gaggle_client_base::file::read_file;
 use gaggle_client_base::volume::printable;
 use gaggle_model::format::document::decode;
 use serde::de::DeserializeOwned;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+pub(super) const PYPROJECT: &str = "pyproject.toml";
 
 /// Looks up a variable of the user's.
 pub(super) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -18,11 +20,13 @@ pub(super) struct List<'a> {
     /// The packages that are left out, because they are not for Linux.
     pub foreign: Vec<String>,
     pub warnings: Vec<String>,
+    /// The [`PYPROJECT`] files that lines such as `-e .` stand for, each with its extras, separated by commas.
+    pub projects: Vec<(PathBuf, String)>,
 }
 
 impl<'a> List<'a> {
     pub(super) fn new(packages: Packages, variables: Variables<'a>) -> Self {
-        Self { packages, variables, foreign: Vec::new(), warnings: Vec::new() }
+        Self { packages, variables, foreign: Vec::new(), warnings: Vec::new(), projects: Vec::new() }
     }
 
     pub(super) fn finish(self, events: &Events) -> Packages {

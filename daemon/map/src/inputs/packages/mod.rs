@@ -57,7 +57,7 @@ pub(crate) fn attach(program: &mut Program, software: &Software, events: &Events
     }
     if is_found || packages.format == Format::Pyproject {
         let directory = file.parent().unwrap_or(&file);
-        packages.source_root = packages.source_root.or_else(|| project::source_root(directory));
+        packages.source_root = packages.source_root.or_else(|| pyproject::source_root(directory));
         python = python.or_else(|| project::python(directory).filter(|_| !has_conda));
     }
     if let Some(version) = python {
@@ -135,6 +135,7 @@ fn read(file: &Path, variables: Variables<'_>, events: &Events) -> Result<Packag
         Format::Pyproject => pyproject::read(&mut list, file, &text),
         Format::Pixi => pixi::read(&mut list, file, &text),
     };
+    let read = read.and_then(|()| pyproject::add_named(&mut list));
     read.map_err(|error| Usage(format!("{error:#}"))).context("cannot read the packages")?;
     Ok(list.finish(events))
 }

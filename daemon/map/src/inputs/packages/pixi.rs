@@ -1,8 +1,8 @@
 //! pixi's manifest, for its default environment on x86-64 Linux.
 
-use super::list::{List, parse_toml, place};
+use super::list::{List, PYPROJECT, parse_toml, place};
 use super::source::{Source, with_extras};
-use super::{conda, pyproject, requirements};
+use super::{conda, requirements};
 use anyhow::{Context, Result, ensure};
 use gaggle_client_base::volume::printable;
 use serde::Deserialize;
@@ -129,7 +129,7 @@ impl Manifest {
         for (name, given) in &self.pypi_dependencies {
             let line = pypi_line(name, given).with_context(|| line_of(name))?;
             // The dependencies of a `pyproject.toml` have been added already.
-            if !(line.starts_with('.') && file.ends_with(pyproject::NAME)) {
+            if !(line.starts_with('.') && file.ends_with(PYPROJECT)) {
                 requirements::add(list, file, &line, line_of(name))?;
             }
         }

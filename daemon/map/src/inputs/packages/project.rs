@@ -1,6 +1,6 @@
 //! What a project's directory says about its software.
 
-use super::list::read_text;
+use super::list::{PYPROJECT, read_text};
 use super::pyproject::{self, Standing};
 use crate::event::Events;
 use gaggle_client_base::volume::printable;
@@ -9,26 +9,25 @@ use std::path::{Path, PathBuf};
 /// The list that says most comes first. A `pyproject.toml` counts from the place of its standing on.
 const LISTS: [(&str, Option<Standing>); 7] = [
     ("pixi.toml", None),
-    (pyproject::NAME, Some(Standing::Complete)),
+    (PYPROJECT, Some(Standing::Complete)),
     ("environment.yml", None),
     ("environment.yaml", None),
-    (pyproject::NAME, Some(Standing::HasDependencies)),
+    (PYPROJECT, Some(Standing::HasDependencies)),
     ("requirements.txt", None),
-    (pyproject::NAME, Some(Standing::NamesProject)),
+    (PYPROJECT, Some(Standing::NamesProject)),
 ];
 
 /// The list of packages in this directory. The run is told which it is.
 pub(super) fn find_list(directory: &Path, events: &Events) -> Option<PathBuf> {
-    let standing = pyproject::standing(&directory.join(pyproject::NAME));
+    let standing = pyproject::standing(&directory.join(PYPROJECT));
     let present = LISTS.iter().filter(|(name, needed)| match needed {
         Some(_) => standing == *needed,
         None => directory.join(name).is_file(),
     });
     let mut names = present.map(|(name, _)| *name);
     let chosen = directory.join(names.next()?);
-    let others = Vec::from_iter(
-        names.filter(|name| *name != pyproject::NAME || standing > Some(Standing::NamesProject)),
-    );
+    let others =
+        Vec::from_iter(names.filter(|name| *name != PYPROJECT || standing > Some(Standing::NamesProject)));
     events.note(match others[..] {
         [] => format!("the packages are those of {}", printable(&chosen)),
         _ => format!(
@@ -46,15 +45,4 @@ pub(super) fn python(directory: &Path) -> Option<String> {
     let line = text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'))?;
     let minor = line.trim_start_matches("cpython").trim_start_matches(['-', '@']).strip_prefix("3.")?;
     Some(format!("3.{}", minor.split(|c: char| !c.is_ascii_digit()).next()?.parse::<u8>().ok()?))
-}
-
-/// Where the modules are that installing the project would make importable. `None` if it is no Python package.
-pub(super) fn source_root(directory: &Path) -> Option<PathBuf> {
-    let is_package = [pyproject::NAME, "setup.py"].iter().any(|name| directory.join(name).is_file());
-    let inner = directory.join("src");
-    let mut entries = inner.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
-    // A directory of that name may as well have C++, or be the package itself.
-    let has_modules = !inner.join("__init__.py").exists()
-        && entries.any(|path| path.extension() == Some("py".as_ref()) || path.join("__init__.py").is_file());
-    is_package.then(|| if has_modules { inner } else { directory.into() })
 }

@@ -1,18 +1,17 @@
 //! A `pyproject.toml`, with uv's settings and its `uv.lock`.
 
-use super::list::{List, parse_toml, place_of, read_text};
+use super::list::{List, PYPROJECT, parse_toml, place_of, read_text};
 use super::mirrors::UvIndex;
 use super::source::{Source, with_extras};
-use super::{pixi, project, requirements};
+use super::{pixi, requirements};
 use crate::spec::Format;
 use anyhow::{Context, Result, bail, ensure};
 use gaggle_client_base::volume::printable;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-pub(super) const NAME: &str = "pyproject.toml";
 const LOCK: &str = "uv.lock";
 
 #[derive(Deserialize)]
@@ -112,6 +111,17 @@ pub(super) fn standing(file: &Path) -> Option<Standing> {
     }
 }
 
+/// Where the modules are that installing the project would make importable. `None` if it is no Python package.
+pub(super) fn source_root(directory: &Path) -> Option<PathBuf> {
+    let is_package = [PYPROJECT, "setup.py"].iter().any(|name| directory.join(name).is_file());
+    let inner = directory.join("src");
+    let mut entries = inner.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+    // A directory of that name may as well have C++, or be the package itself.
+    let has_modules = !inner.join("__init__.py").exists()
+        && entries.any(|path| path.extension() == Some("py".as_ref()) || path.join("__init__.py").is_file());
+    is_package.then(|| if has_modules { inner } else { directory.into() })
+}
+
 pub(super) fn read(list: &mut List<'_>, file: &Path, text: &str) -> Result<()> {
     let mut parsed: File = parse_toml(file, text, 0)?;
     if let Some(manifest) = parsed.tool.pixi.take() {
@@ -126,10 +136,13 @@ pub(super) fn read(list: &mut List<'_>, file: &Path, text: &str) -> Result<()> {
     Ok(())
 }
 
-/// For a list that names the project itself, as `-e .` does. `extras` are separated by commas.
-pub(super) fn add_own(list: &mut List<'_>, file: &Path, extras: &str) -> Result<()> {
-    let text = read_text(file)?;
-    add(list, (file, &text), &parse_toml(file, &text, 0)?, extras, &Lock::default())
+/// Adds the dependencies of the projects that the list has named.
+pub(super) fn add_named(list: &mut List<'_>) -> Result<()> {
+    for (file, extras) in std::mem::take(&mut list.projects) {
+        let text = read_text(&file)?;
+        add(list, (&file, &text), &parse_toml(&file, &text, 0)?, &extras, &Lock::default())?;
+    }
+    Ok(())
 }
 
 fn add(
@@ -154,7 +167,7 @@ fn add(
         uv.override_dependencies.is_empty(),
         "{shown} overrides dependencies, which gaggle cannot; remove that, or build an image"
     );
-    list.packages.source_root = project::source_root(file.parent().unwrap_or(file));
+    list.packages.source_root = source_root(file.parent().unwrap_or(file));
     list.packages.python = project.requires_python.as_ref().map(|range| range.replace(' ', ""));
     list.packages.constraints.extend(uv.constraint_dependencies.iter().cloned());
     requirements::add_indexes(list, file, text, &uv.index)?;

@@ -1,8 +1,8 @@
 //! pip's requirements files. uv checks the versions; this finds what cannot work on another machine.
 
-use super::list::{List, is_among, place, place_of, read_text};
+use super::list::{List, PYPROJECT, is_among, place, place_of, read_text};
+use super::logins;
 use super::mirrors::UvIndex;
-use super::{logins, pyproject};
 use crate::spec::Requirement;
 use anyhow::{Context, Result, bail, ensure};
 use std::path::Path;
@@ -130,9 +130,10 @@ fn is_remote(text: &str) -> bool {
 
 fn add_requirement(list: &mut List<'_>, file: &Path, (text, place): (&str, &str), role: Role) -> Result<()> {
     let (name, extras, rest) = split(text);
-    let own = file.with_file_name(pyproject::NAME);
+    let own = file.with_file_name(PYPROJECT);
     if text.starts_with('.') && name == "-" && matches!(rest, "" | "/") && own != file && own.is_file() {
-        return pyproject::add_own(list, &own, extras);
+        list.projects.push((own, extras.into()));
+        return Ok(());
     }
     if !is_remote(text) {
         let is_archive = [".whl", ".zip", ".tar.gz"].iter().any(|suffix| text.ends_with(suffix));

@@ -307,6 +307,7 @@ fn a_list_that_names_its_project_gets_that_projects_dependencies() {
         let names = BTreeSet::from_iter(packages.pip.iter().map(|it| it.name.as_str()));
         assert_eq!(names, ["fit", "hist", "numpy", "uproot"].into(), "{name}");
         assert!(packages.source_root.is_some(), "{name}");
+        assert_eq!(texts(&packages.conda).contains(&"python"), name != "requirements.txt");
     }
 }
 
@@ -411,12 +412,12 @@ fn a_project_says_which_python_it_needs_and_where_its_modules_are() {
         std::fs::write(at(".python-version"), text).unwrap();
         assert_eq!(project::python(dir.path()).as_deref(), expected);
     }
-    assert_eq!(project::source_root(dir.path()), None);
+    assert_eq!(pyproject::source_root(dir.path()), None);
     std::fs::create_dir_all(at("src/own")).unwrap();
     ["pyproject.toml", "src/fit.cxx"].iter().for_each(|name| std::fs::write(at(name), "").unwrap());
-    assert_eq!(project::source_root(dir.path()).unwrap(), dir.path());
+    assert_eq!(pyproject::source_root(dir.path()).unwrap(), dir.path());
     std::fs::write(at("src/own/__init__.py"), "").unwrap();
-    assert_eq!(project::source_root(dir.path()).unwrap(), at("src"));
+    assert_eq!(pyproject::source_root(dir.path()).unwrap(), at("src"));
 }
 
 #[test]
