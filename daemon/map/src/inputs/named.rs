@@ -2,7 +2,6 @@
 
 use super::includes;
 use super::mentions::{self, Mention};
-use crate::event::Events;
 use crate::plan::{Input, Item, Source};
 use crate::spec::Spec;
 use gaggle_client_base::platform::{FileId, file_id};
@@ -31,9 +30,20 @@ pub(crate) struct Named {
     pub of_reduce: BTreeSet<PathBuf>,
 }
 
-enum Withheld {
-    Hidden,
-    Large,
+/// A file that is named, and cannot be sent unasked. A task that fell back without it would give a wrong result.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Withheld {
+    #[error(
+        "the command or one of its files names {0}, which is hidden and may be private. Pass --include {0} to send it, or \
+         for a credential --secret {0}, and read it from /run/secrets. If no task reads it, move it away"
+    )]
+    Hidden(String),
+    #[error(
+        "the command or one of its files names {0}, which has over {size} or {MAX_FILES} files. Pass it, or the top directory \
+         that has it, to --reference. If no task reads it, move it away",
+        size = HumanBytes(MAX_BYTES)
+    )]
+    Large(String),
 }
 
 /// `directory` is the current one.
@@ -41,10 +51,9 @@ pub(crate) fn find(
     spec: &Spec,
     directory: &Path,
     inputs: (&[Item], &[Arc<Input>]),
-    events: &Events,
-) -> Named {
+) -> Result<Named, Withheld> {
     if spec.software.has_image {
-        return Named::default();
+        return Ok(Named::default());
     }
     let mut search = Search::new(spec, directory, inputs);
     let values = inputs.0.iter().flat_map(|item| &item.values).map(|(_, value)| value.as_str());
@@ -55,21 +64,10 @@ pub(crate) fn find(
     search.follow(&spec.program.command);
     let of_tasks = search.found.clone();
     search.follow(spec.program.reduce.as_slice());
-    for (path, why) in &search.withheld {
-        let name = printable(path);
-        events.warn(match why {
-            Withheld::Hidden => format!(
-                "{name} is named, but hidden files are not sent. If the tasks need it, pass --include {name}, or --secret for \
-                 a credential"
-            ),
-            Withheld::Large => format!(
-                "{name} is named, but has over {} or {MAX_FILES} files and is not sent. If the tasks need it, pass --reference \
-                 for its top directory or file",
-                HumanBytes(MAX_BYTES)
-            ),
-        });
+    match search.withheld.into_values().next() {
+        Some(withheld) => Err(withheld),
+        None => Ok(Named { of_reduce: &search.found - &of_tasks, of_tasks }),
     }
-    Named { of_reduce: &search.found - &of_tasks, of_tasks }
 }
 
 struct Search<'a> {
@@ -281,9 +279,9 @@ impl<'a> Search<'a> {
             Some(files) if is_included || !is_hidden(name) || files.is_empty() => {
                 return files.into_iter().for_each(|file| self.add(file));
             }
-            Some(_) => Withheld::Hidden,
+            Some(_) => Withheld::Hidden(printable(name)),
             None if is_included => return,
-            None => Withheld::Large,
+            None => Withheld::Large(printable(name)),
         };
         self.withheld.insert(name.into(), why);
     }

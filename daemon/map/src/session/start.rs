@@ -20,7 +20,7 @@ use crate::report::moves;
 use crate::spec::{Mode, Spec};
 use anyhow::Result;
 use futures::FutureExt;
-use gaggle_client_base::failure::{Killed, Signal};
+use gaggle_client_base::failure::{Killed, Signal, Usage};
 use k8s_openapi::ByteString;
 use std::collections::{BTreeMap, HashSet};
 use std::mem::take;
@@ -45,7 +45,8 @@ impl<'a> Gathered<'a> {
         let (mut command, mut items, references) = grid::gather(Finder { spec, volumes, events }).await?;
         let mut directory = Directory::new(&spec.output, &items, &references)?;
         let scope = Scope::new(&items);
-        let named = named::find(spec, ".".as_ref(), (&items, &references), events);
+        let named =
+            named::find(spec, ".".as_ref(), (&items, &references)).map_err(|why| Usage(why.to_string()))?;
         subset::narrow(&spec.sources, &mut command, &mut items, events)?;
         let secrets = secrets::read(spec, &directory)?;
         let mut included = includes::list(spec, named.of_tasks.iter().chain(&named.of_reduce), events)?;

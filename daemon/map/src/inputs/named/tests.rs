@@ -1,8 +1,8 @@
 use super::*;
 use crate::spec::Packages;
-use crate::tests::{said, spec_of};
+use crate::tests::spec_of;
 
-/// The files of the tasks and of the reduce step, and the warnings. `@` stands for the directory.
+/// The files of the tasks and of the reduce step, and the refusal. `@` stands for the directory.
 fn search(files: &[(&str, &str)], inputs: &[&str], words: &[&str]) -> [String; 3] {
     let dir = tempfile::tempdir().unwrap();
     let top = dir.path().canonicalize().unwrap();
@@ -23,10 +23,11 @@ fn search(files: &[(&str, &str)], inputs: &[&str], words: &[&str]) -> [String; 3
     let items = inputs.iter().map(|path| Item { input: Some(input(path.as_ref())), ..Item::default() });
     let references = Vec::from_iter(spec.program.references.iter().map(|path| input(path)));
     let items = Vec::from_iter(items);
-    let mut named = Named::default();
-    let warnings = said(|events| named = find(&spec, &top, (&items, &references), events));
+    let found = find(&spec, &top, (&items, &references));
+    let refusal = found.as_ref().err().map(ToString::to_string).unwrap_or_default();
+    let named = found.unwrap_or_default();
     let shown = |paths: BTreeSet<PathBuf>| Vec::from_iter(paths.iter().map(|path| printable(path))).join(" ");
-    [shown(named.of_tasks), shown(named.of_reduce), warnings]
+    [shown(named.of_tasks), shown(named.of_reduce), refusal]
 }
 
 #[test]
@@ -118,15 +119,13 @@ fn data_results_secrets_and_what_lies_outside_are_not_sent() {
 }
 
 #[test]
-fn a_hidden_or_large_file_is_withheld_by_name() {
+fn a_hidden_or_large_file_is_refused_by_name() {
     let files =
         [("run.py", "load('.env'); open('map.bin')"), (".env", ""), ("map.bin", "LARGE"), ("tool", "LARGE")];
-    let [sent, _, warnings] = search(&files, &[], &["--", "./tool", "run.py"]);
-    assert_eq!(sent, "run.py tool");
-    assert!(
-        warnings.contains("pass --include .env") && warnings.contains("map.bin is named, but has over"),
-        "{warnings}"
-    );
+    let refusal = |option: &str| search(&files, &[], &[option, "--", "python", "run.py"])[2].clone();
+    assert!(refusal("--include=@/map.bin").contains("Pass --include .env"));
+    assert!(refusal("--secret=@/.env").contains("names map.bin, which has over 16.00 MiB"));
+    assert_eq!(search(&files, &[], &["--", "./tool"]), ["tool", "", ""]);
     let given = ["--include", "@/.env", "--include", "@/map.bin", "--", "python", "run.py"];
     assert_eq!(search(&files, &[], &given), ["run.py", "", ""]);
 }

@@ -151,6 +151,7 @@ echo second > label; previews 'run --reduce' '0 would run'; ok run; says '2 up t
 echo 5 > data/a/f.txt; previews 'run data/a/f.txt: the input changed' '1 would run, 1 up to date'; never_says 'upload data/b'
 sed -i s/3/4/ cuts.ini; echo y > corr/2022.txt; previews 'run data/b/g.txt: corr/2022.txt, cuts.ini changed'
 ok run; says '2 done'; is '1.0 4 2 5' out/a/f.txt
+echo 'open(".env")' >> src/lab/run.py; touch .env; exits 2 run; says 'Pass --include .env'
 
 rm pyproject.toml; printf '[workspace]\nchannels = ["conda-forge"]\n[dependencies]\ntool = "*"\n[activation.env]\nCOLOUR = "red"\n' > pixi.toml
 ok map -o conda data/b/g.txt -- tool {input}; says 'those of pixi.toml'; is '/gaggle-env/share red 2' conda/g.txt
